@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <microhttpd.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -78,10 +80,15 @@ struct cmicrohttp_server *cmicrohttp_start(const struct cmicrohttp_settings *set
     struct cmicrohttp_server *server = calloc(1, sizeof *server);
     if (!server) return NULL;
     server->settings = *settings;
+    // A check costs by its packets and system calls. So its request is acknowledged along with the answer, and
+    // read without asking first (turbo). Where the kernel refuses, it is only slower.
+    int off = 0;
+    (void)setsockopt(settings->listener, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof off);
+    unsigned flags = MHD_USE_EPOLL_INTERNAL_THREAD | MHD_USE_TURBO | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG;
     errno = 0;
     // The logger comes first, so that it also hears what is wrong with the options after it.
     server->daemon = MHD_start_daemon(
-        MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG, 0, NULL, NULL, handle, server,
+        flags, 0, NULL, NULL, handle, server,
         MHD_OPTION_EXTERNAL_LOGGER, complain, server,
         MHD_OPTION_LISTEN_SOCKET, settings->listener,
         MHD_OPTION_CONNECTION_LIMIT, settings->connections,

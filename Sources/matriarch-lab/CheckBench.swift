@@ -5,7 +5,8 @@ import Lab
 struct CheckBench {
     private static let checks = 500
     private static let perSecond = 200
-    private static let length: Duration = .seconds(10)
+    private static let round: Duration = .seconds(5)
+    private static let rounds = 4
 
     func measure() throws {
         say("\nChecks over HTTP, each on a connection of its own:")
@@ -15,19 +16,38 @@ struct CheckBench {
         for path in ["/primary", "/flycheck/pg", "/status", "/metrics"] {
             say("  \(path): \(try median(path, node))")
         }
-        let agent = try node.process(.agent)
-        let before = try Footprint.processorSeconds(agent)
-        let start = Moment.current
-        for number in 0..<Self.perSecond * Int(Self.length.seconds) {
-            let due = Duration.seconds(1) * number / Self.perSecond
-            pause(due - (Moment.current - start))
-            _ = try node.get("/primary")
-        }
-        let share = (try Footprint.processorSeconds(agent) - before) / (Moment.current - start).seconds
-        say("  \(Self.perSecond) a second: \((share * 100).rounded(toPlaces: 1)) % of a core")
+        try measureCost(node, herd)
         try node.signal(SIGSTOP, .postmaster)
         say("  /primary while Postgres hangs: \(try median("/primary", node))")
         try herd.destroy()
+    }
+
+    /// In turn with an HAProxy that has one answer ready: most of the cost is the machine's.
+    private func measureCost(_ node: HerdNode, _ herd: Herd) throws {
+        let haproxy = try HAProxy("    mode http\n    http-request return status 200", before: herd)
+        var (ours, theirs) = (0.0, 0.0)
+        for _ in 0..<Self.rounds {
+            ours += try share(of: try node.process(.agent)) { try node.get("/primary") }
+            theirs += try share(of: haproxy.process) {
+                try HTTPClient.get("/", from: haproxy.door.address, port: UInt16(haproxy.door.port))
+            }
+        }
+        func percent(_ sum: Double) -> String { (sum * 100 / Double(Self.rounds)).rounded(toPlaces: 1) }
+        say("  \(Self.perSecond) a second: \(percent(ours)) % of a core, with all else that the agent does")
+        say("  HAProxy with a fixed answer: \(percent(theirs)) %")
+    }
+
+    /// Of a core, over one round.
+    private func share(of process: Processes.Entry, asked ask: () throws -> HTTPClient.Answer) throws
+        -> Double
+    {
+        let before = try Footprint.processorSeconds(process)
+        let start = Moment.current
+        for number in 0..<Self.perSecond * Int(Self.round.seconds) {
+            pause(Duration.seconds(1) * number / Self.perSecond - (Moment.current - start))
+            _ = try ask()
+        }
+        return (try Footprint.processorSeconds(process) - before) / (Moment.current - start).seconds
     }
 
     private func median(_ path: String, _ node: HerdNode) throws -> String {
