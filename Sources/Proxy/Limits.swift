@@ -19,6 +19,12 @@ enum Limit {
     static let unfinished = 256
     /// One read; also the most that waits in the proxy for a slow reader, per direction.
     static let chunkBytes = 64 * 1024
+    /// So much in one direction without a word in the other is a bulk stream: a COPY, a dump.
+    static let bulkBytes = 4 << 20
+    /// How long a bulk stream is left to gather when it was read dry; also the most that its end is late.
+    static let rest: Int64 = 500_000
+    /// What Postgres and libpq send at a time when they have much to say.
+    static let bulkPieceBytes = 8192
     /// Connections taken in a row before others get their turn.
     static let acceptBatch = 64
     /// A pause of accepting when descriptors run out.

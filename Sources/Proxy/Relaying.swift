@@ -17,6 +17,11 @@ struct Pipe: Equatable, Sendable {
     private(set) var isBetweenCommands: Bool
     /// What is read is kept in `pending` until this is false again.
     var isHeld = false
+    /// Bytes read since the other side last spoke.
+    var streak = 0
+    /// A bulk stream is not read for a moment. Passed on piece by piece as it comes, it costs two wake-ups for
+    /// each 8 kB.
+    var isResting = false
 
     init(isBetweenCommands: Bool = false) { self.isBetweenCommands = isBetweenCommands }
 
@@ -44,6 +49,8 @@ struct Pipe: Equatable, Sendable {
             let bytes = UnsafeRawBufferPointer(rebasing: buffer[..<length])
             count.add(UInt64(length), ordering: .relaxed)
             isBetweenCommands = Self.endsWithReadyForQuery(bytes)
+            streak += length
+            isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<buffer.count).contains(length)
             if isHeld {
                 pending = Array(bytes)
                 return .goOn
@@ -136,6 +143,7 @@ extension Session {
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toClient.isBlocked { outcome = toClient.flush(to: client.fd) }
         if outcome == .goOn, ready.contains(.read), client.interest.contains(.read) {
+            (toClient.streak, toClient.isResting) = (0, false)
             toServer.isHeld = opening != nil
             outcome = toServer.move(
                 from: client.fd, to: server.fd, through: relay.buffer, count: relay.traffic.toServer)
@@ -152,6 +160,7 @@ extension Session {
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toServer.isBlocked { outcome = toServer.flush(to: server.fd) }
         if outcome == .goOn, ready.contains(.read), server.interest.contains(.read) {
+            (toServer.streak, toServer.isResting) = (0, false)
             toClient.isHeld = suspicion != nil
             outcome = toClient.move(
                 from: server.fd, to: client.fd, through: relay.buffer, count: relay.traffic.toClient)
@@ -168,6 +177,16 @@ extension Session {
         if outcome == .broken || toClient.hasEnded { return conclude(outcome) }
         wantClient(Self.interest(reading: toServer, writing: toClient))
         wantServer(Self.interest(reading: toClient, writing: toServer))
+        if toServer.isResting || toClient.isResting { endRestSoon() }
+    }
+
+    private func endRestSoon() {
+        guard restTimer == nil else { return }
+        restTimer = relay.loop.at(BootClock.now() + Limit.rest) { [weak self] in
+            guard let self else { return }
+            (restTimer, toServer.isResting, toClient.isResting) = (nil, false, false)
+            if stage == .relaying, server != nil { settle(.goOn) }
+        }
     }
 
     /// One side is gone. A server that has ended hears nothing more; its client may not notice for hours.
@@ -179,7 +198,7 @@ extension Session {
 
     private static func interest(reading source: Pipe, writing sink: Pipe) -> Interest {
         var interest: Interest = []
-        if !source.isEnding, !source.isBlocked { interest.insert(.read) }
+        if !source.isEnding, !source.isBlocked, !source.isResting { interest.insert(.read) }
         if sink.isBlocked, !sink.isHeld { interest.insert(.write) }
         return interest
     }

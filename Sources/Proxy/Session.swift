@@ -56,6 +56,7 @@ final class Session {
     var answeredRequests: [StartupPacket.Kind] = []
     var toServer = Pipe()
     var toClient = Pipe()
+    var restTimer: TimerID?
     var suspicion: Suspicion?
     /// Until it is known what the client wants inside TLS.
     var opening: TLSOpening?
