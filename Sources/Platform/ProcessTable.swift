@@ -38,20 +38,37 @@ public enum ProcessTable {
 
     /// One process; nil when there is none of that number.
     public static func entry(_ pid: Int32) -> Entry? {
-        guard let text = try? Files.readText("/proc/\(pid)/stat", limit: 4096) else { return nil }
-        guard let owner = try? Files.owner(of: "/proc/\(pid)") else { return nil }
-        // "pid (command) state ppid …": the command may hold blanks and parentheses, so it ends at the last
-        // one.
-        guard let open = text.firstIndex(of: "("), let close = text.lastIndex(of: ")"), open < close else {
-            return nil
-        }
-        let fields = text[text.index(after: close)...].split(separator: " ")
-        guard fields.count > 19, let state = fields[0].first, let parent = Int32(fields[1]),
-            let start = UInt64(fields[19])
+        guard let line = StatusLine(pid), let owner = try? Files.owner(of: "/proc/\(pid)"),
+            let state = line[.state].first, let parent = Int32(line[.parent]),
+            let start = UInt64(line[.startTime])
         else { return nil }
-        let command = String(text[text.index(after: open)..<close])
         return Entry(
-            pid: pid, uid: owner.uid, parent: parent, startTime: start, state: state, command: command)
+            pid: pid, uid: owner.uid, parent: parent, startTime: start, state: state, command: line.command)
+    }
+
+    /// "pid (command) state ppid …", taken apart as bytes: all of a machine are read while clients wait.
+    private struct StatusLine {
+        /// Numbered as in proc_pid_stat(5).
+        enum Field: Int { case state = 3, parent = 4, userTicks = 14, kernelTicks = 15, startTime = 22 }
+
+        let command: String
+        private let fields: [ArraySlice<UInt8>]
+
+        init?(_ pid: Int32) {
+            // The command may hold blanks and parentheses, so it ends at the last one.
+            guard let bytes = try? Files.readAll("/proc/\(pid)/stat", limit: 4096),
+                let open = bytes.firstIndex(of: UInt8(ascii: "(")),
+                let close = bytes.lastIndex(of: UInt8(ascii: ")")), open < close
+            else { return nil }
+            command = String(decoding: bytes[(open + 1)..<close], as: UTF8.self)
+            fields = bytes[(close + 1)...].split(separator: UInt8(ascii: " "))
+        }
+
+        /// Empty when the line ends before.
+        subscript(field: Field) -> String {
+            let index = field.rawValue - Field.state.rawValue
+            return index < fields.count ? String(decoding: fields[index], as: UTF8.self) : ""
+        }
     }
 
     /// What a process has done since it began.
@@ -64,16 +81,12 @@ public enum ProcessTable {
 
     /// Nil when there is none of that number, or it is another user's.
     public static func work(of pid: Int32) -> Work? {
-        guard let stat = try? Files.readText("/proc/\(pid)/stat", limit: 4096),
-            let close = stat.lastIndex(of: ")"),
+        guard let status = StatusLine(pid), let user = UInt64(status[.userTicks]),
+            let kernel = UInt64(status[.kernelTicks]),
             let io = try? Files.readText("/proc/\(pid)/io", limit: 4096),
             let line = io.split(separator: "\n").first(where: { $0.hasPrefix("read_bytes: ") }),
             let read = UInt64(line.dropFirst("read_bytes: ".count))
         else { return nil }
-        let fields = stat[stat.index(after: close)...].split(separator: " ")
-        guard fields.count > 12, let user = UInt64(fields[11]), let kernel = UInt64(fields[12]) else {
-            return nil
-        }
         return Work(ticks: user + kernel, bytesRead: read)
     }
 

@@ -3,13 +3,14 @@ internal import Supervision
 
 /// Letting clients go before a planned stop (docs/internals/postgres.md: Stopping).
 extension OrderRun {
-    private static let drainInterval = Duration.milliseconds(20)
+    private static let drainInterval = Duration.milliseconds(3)...(.milliseconds(20))
 
     /// Sends every client away that is between two transactions, until none is left or time is up.
     ///
     /// Where a pooler was told to pause, nobody is sent away for the first fifth of the time: it leaves by
     /// itself, and none of its clients notices.
     func drain(within limit: Duration) {
+        let began = BootClock.now()
         let end = Deadline.after(limit)
         let patience = Deadline.after(site.hasPooler ? limit / 5 : .zero)
         // A session that nobody used for long may have been ended: this opens another.
@@ -17,7 +18,7 @@ extension OrderRun {
         do {
             while !Deadline.isPast(end), !cancellation.isCancelled {
                 guard try clientsLeft(sendingAway: Deadline.isPast(patience), until: end) > 0 else { return }
-                Deadline.pause(Self.drainInterval)
+                Deadline.pause(Deadline.rest(since: began, within: Self.drainInterval))
             }
             note("clients were still at work when the time for draining was over; their sessions end")
         } catch {

@@ -103,6 +103,8 @@ extension OrderRun {
     /// Postgres holds on to what it has read of it: only a new start forgets that.
     private func cutBegunRecord(before upstream: Upstream) throws {
         guard let report = try awaitReplay(), report.state == .standby, report.hasReplayedAll,
+            // Of one that lets nobody in the report does not tell.
+            report.begunRecordEnd != nil || ClosedStandby(site: site).end != nil,
             let settled = report.settled, settled.timeline < upstream.timeline, let whole = report.replayed
         else { return }
         let control = try ControlData.read(site)

@@ -22,7 +22,7 @@ extension OrderRun {
     private static let statementLook = Duration.milliseconds(50)
     private static let probeName = PostgresSite.applicationName + " probe"
     /// Transactional, so that its commit waits as any other does.
-    private static let emptyRecord = "select pg_logical_emit_message(true, 'matriarch', '')"
+    static let emptyRecord = "select pg_logical_emit_message(true, 'matriarch', '')"
 
     /// Settings of a primary; ends when the rule is in force everywhere.
     ///
@@ -76,7 +76,7 @@ extension OrderRun {
         if isProven, now.rule == proven.rule { verified.note(now) }
     }
 
-    private func flushed(_ session: Session) throws -> LSN {
+    func flushed(_ session: Session) throws -> LSN {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: deadline).value
         guard let place = text.flatMap({ LSN($0) }) else {
             throw PostgresError.refused(Self.doing, "where the log ends is '\(text ?? "")'")

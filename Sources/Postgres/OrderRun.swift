@@ -68,7 +68,7 @@ struct OrderRun {
         case .configure(let configuration): return try configure(configuration)
         case .tendSlots(let care): try tendSlots(care, found: &slots)
         case .fetchSlots(let plan): try fetchSlots(plan)
-        case .checkpoint: try checkpoint()
+        case .checkpoint(let successor): try checkpoint(for: successor)
         }
         return .done
     }
@@ -161,7 +161,7 @@ struct OrderRun {
     /// it gets the log's: in which order a setting is raised or lowered on the members does not matter then.
     private func raisedSettings(_ control: ControlData) throws -> [(String, String)] {
         var raised: [(String, String)] = []
-        for (name, needed) in control.required.sorted(by: { $0.key < $1.key }) {
+        for (name, needed) in control.required.sorted(by: { $0.key < $1.key }) where needed > 0 {
             let text = try site.run(
                 "postgres", ["-D", site.dataDirectory] + settings.arguments + ["-C", name], limit: 10)
             guard let own = Int(text.filter { !$0.isWhitespace }) else {
@@ -263,12 +263,6 @@ struct OrderRun {
             }
         }
         return nil
-    }
-
-    func checkpoint() throws {
-        let session = try openSession()
-        _ = try session.query("checkpoint", until: Deadline.after(.seconds(600)))
-        archivePlaceholders()
     }
 }
 

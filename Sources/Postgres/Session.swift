@@ -9,6 +9,8 @@ internal import Platform
 final class Session {
     private let connection: OpaquePointer
     private(set) var isBroken = false
+    /// The names under which the server keeps statements, by their text.
+    private var prepared: [String: String] = [:]
 
     /// The rows of an answer as text, nil for NULL.
     struct Rows {
@@ -59,6 +61,19 @@ final class Session {
         let sent = withCStrings(values) { pointers in
             PQsendQueryParams(connection, statement, Int32(values.count), nil, pointers, nil, nil, 0)
         }
+        return try answer(to: statement, sent: sent, until: deadline)
+    }
+
+    /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
+    /// views that is most of the work.
+    func query(repeated statement: String, until deadline: Int64) throws(PostgresError) -> Rows {
+        let name = prepared[statement] ?? "repeated_\(prepared.count)"
+        if prepared[statement] == nil {
+            let sent = PQsendPrepare(connection, name, statement, 0, nil)
+            _ = try answer(to: statement, sent: sent, until: deadline)
+            prepared[statement] = name
+        }
+        let sent = PQsendQueryPrepared(connection, name, 0, nil, nil, nil, 0)
         return try answer(to: statement, sent: sent, until: deadline)
     }
 

@@ -55,8 +55,9 @@ final class SettingsWatch {
             from pg_settings where pending_restart or name = any(string_to_array($1, ',')) order by name
             """, [names.joined(separator: ",")], until: deadline)
         var finding = Self.finding(in: rows, required, isStandby: occasion.replay != nil)
-        finding.hasDrifted = try session.query(SynchronousSettings.hasDrifted, until: deadline).value == "t"
-        finding.unread = try session.query(Self.unread, until: deadline).value
+        finding.hasDrifted =
+            try session.query(repeated: SynchronousSettings.hasDrifted, until: deadline).value == "t"
+        finding.unread = try session.query(repeated: Self.unread, until: deadline).value
         last = (occasion, BootClock.now(), finding)
         return finding
     }

@@ -98,7 +98,7 @@ final class Survey {
         // has replayed all that there is. A postmaster that was seen as primary has no gate any more.
         let gate = last?.state == .primary ? .open : gateState(postmaster)
         let replay = gate == .closed ? try replay(session, deadline) : nil
-        guard let facts = Facts(try session.query(Facts.question, until: deadline)) else {
+        guard let facts = Facts(try session.query(repeated: Facts.question, until: deadline)) else {
             throw PostgresError(.lost, "asking for the role", "no answer")
         }
         var report = PostgresReport(state: facts.isRecovering ? .standby : .primary, takenAt: Self.now)
@@ -167,10 +167,9 @@ final class Survey {
 
     /// By what the startup process waits for.
     private func replay(_ session: Session, _ deadline: Int64) throws -> Replay {
-        let wait = try session.query(
-            "select wait_event, wait_event_type from pg_stat_activity where backend_type = 'startup'",
-            until: deadline
-        ).first
+        let question =
+            "select wait_event, wait_event_type from pg_stat_activity where backend_type = 'startup'"
+        let wait = try session.query(repeated: question, until: deadline).first
         let (event, kind) = (wait?.first.flatMap { $0 } ?? "", wait?.last.flatMap { $0 } ?? "")
         if Self.waitsForMore.contains(event) { return .exhausted }
         return event.hasPrefix("RecoveryConflict") || Self.conflicts.contains(kind) ? .heldUp : .underWay
@@ -180,12 +179,11 @@ final class Survey {
     private static let conflicts: Set<String> = ["Lock", "BufferPin"]
 
     private func standbys(_ session: Session, _ deadline: Int64) throws -> [StandbyProgress] {
-        let rows = try session.query(
-            """
+        let question = """
             select application_name, state, flush_lsn, replay_lsn, extract(epoch from replay_lag)
             from pg_stat_replication order by application_name
-            """, until: deadline)
-        return rows.cells.map { cell in
+            """
+        return try session.query(repeated: question, until: deadline).cells.map { cell in
             StandbyProgress(
                 name: cell[0] ?? "", state: cell[1] ?? "", flushed: cell[2].flatMap { LSN($0) },
                 replayed: cell[3].flatMap { LSN($0) }, lagSeconds: cell[4].flatMap { Double($0) })

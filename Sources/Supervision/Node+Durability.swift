@@ -204,7 +204,7 @@ extension Rule {
             name: "change-durability",
             why: "Who holds valid data and streams counts; who left must not be counted on.",
             applies: { node in
-                node.mayChangeDurability && node.background == nil
+                node.mayChangeDurability && node.background == nil && !node.isAboutToOpen
                     && node.document?.voters.isJoint == false
                     && (node.desiredDurability.map { $0.members.count > 1 } ?? false)
             },
@@ -223,6 +223,19 @@ extension Node {
     var mayChangeDurability: Bool {
         writesAsPrimary && raft.canPropose && handover?.isClosed != true
     }
+
+    /// Clients wait for a rule that the standbys of this region are about to satisfy. With another one they
+    /// would wait until that is proven, too.
+    fileprivate var isAboutToOpen: Bool {
+        guard let reign, reign.openedAt == nil, now - reign.startedAt < Node.openingTime, let document
+        else { return false }
+        let rule = document.durability.target
+        let copies = rule.members.count { $0 != me && isReachable($0) && mayCount($0, document) }
+        return rule.acknowledgements > 0 && copies >= rule.acknowledgements
+    }
+
+    /// A hand-over that goes well is over by then; what can wait for its end waits no longer.
+    static let openingTime: Duration = .seconds(2)
 }
 
 extension Node {

@@ -36,7 +36,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case tendSlots(SlotCare)
     /// Lay copies of the primary's logical slots ready. The next start of this standby's Postgres loads them.
     case fetchSlots(SlotFetchPlan)
-    case checkpoint
+    /// With the name under which the next primary reports, a new segment of the log is begun afterwards.
+    case checkpoint(successor: String? = nil)
 
     /// A checkpoint may take minutes, and nothing else waits for it.
     public var isCheckpoint: Bool { if case .checkpoint = self { true } else { false } }

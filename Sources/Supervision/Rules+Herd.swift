@@ -24,7 +24,7 @@ extension Rule {
                     && node.postgres?.checkpointTimeline != node.document?.primary?.timeline
                     && node.mayTry("checkpoint")
             },
-            action: { _ in .background(.checkpoint) }),
+            action: { _ in .background(.checkpoint()) }),
         returnVote,
         duty(
             "retire-instance", why: "Who lost its memory may not vote with one: it leaves the voters first.",

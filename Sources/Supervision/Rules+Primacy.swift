@@ -246,7 +246,10 @@ extension Rule {
         Rule(
             name: "switchover-checkpoint", why: "A stop is short only when little is left to write.",
             applies: { $0.handover?.checkpointed == false && $0.checkpointing == nil },
-            action: { _ in .background(.checkpoint) }),
+            action: { node in
+                let successor = node.handover.flatMap { node.document?.member($0.target) }
+                return .background(.checkpoint(successor: successor?.synchronousName))
+            }),
         Rule(
             name: "switchover-await-checkpoint", why: "Clients go on writing until the checkpoint is done.",
             applies: { $0.handover?.checkpointed == false },

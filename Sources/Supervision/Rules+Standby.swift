@@ -62,6 +62,9 @@ extension Rule {
             },
             action: { _ in .order(.freeze) }),
         Rule(
+            name: "give-way", why: "A new primary serves first the copies that its clients wait for.",
+            applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to open") }),
+        Rule(
             name: "follow", why: "The history is the same: only what is missing is streamed.",
             applies: { !$0.streamsAsDesired && $0.mayTry("follow") },
             action: { node in
@@ -135,6 +138,14 @@ extension Node {
         if raft.leader == me { return canReopen || !raft.canPropose }
         if isPaused { return true }
         return raft.leader == nil && now - max(raft.lastHeard, startedAt) < raft.timings.promise * 3
+    }
+
+    /// Clients are held since a moment ago, and not for this copy, which is in another region.
+    fileprivate var givesWay: Bool {
+        guard postgres?.gate == .closed, beacon?.beacon.opened == false, let openBeacon, let document
+        else { return false }
+        return now - openBeacon.at < Node.openingTime && myRecord?.region != document.primaryRegion
+            && !document.countsOn(me)
     }
 
     /// The primary on record was heard to write within a lease.

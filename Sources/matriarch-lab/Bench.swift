@@ -19,7 +19,7 @@ struct Bench {
     }
 
     /// What `--only-…` can name, in the order of running.
-    private enum Part: String, CaseIterable { case commits, proxy, returns, checks, faults, copies }
+    private enum Part: String, CaseIterable { case commits, proxy, returns, checks, moves, faults, copies }
 
     private var runs = 3
     private var idle: Duration = .seconds(60)
@@ -69,6 +69,7 @@ struct Bench {
             case .proxy: try proxy.measure()
             case .returns: try proxy.measureReturns()
             case .checks: try CheckBench().measure()
+            case .moves: try MoveBench().measure(runs: runs)
             case .faults: try runFaults()
             case .copies:
                 try copies.measureRewinds()
@@ -80,10 +81,10 @@ struct Bench {
     private func runFaults() throws {
         say("Time without an acknowledged write: three applications, one per node's 5432, each writing every")
         say("\(Writer.beat.forPeople); medians of \(runs) runs (all runs in brackets).\n")
-        let floor = try measureFloor()
-        say("raw floor (plain Postgres: kill -9 of all, pg_promote() at once): \(text(floor))\n")
+        let floor = Series(try measureFloor())
+        say("raw floor (plain Postgres: kill -9 of all, pg_promote() at once): \(floor)\n")
         var table = Table(["fault"] + leases.flatMap { ["lease \($0)", "x floor"] })
-        var columns: [[String: [Duration]]] = []
+        var columns: [[String: Series]] = []
         let faults = faults.filter { wanted.isEmpty || $0.name.contains(wanted) }
         for lease in leases {
             let onDisks = faults.filter(\.needsDisks)
@@ -94,7 +95,7 @@ struct Bench {
             columns.append(found)
         }
         for fault in faults {
-            table.add([fault.name] + columns.flatMap { cells($0[fault.name], median(floor)) })
+            table.add([fault.name] + columns.flatMap { cells($0[fault.name], floor) })
         }
         say(table.text)
         if wanted.isEmpty { try measureFootprint() }
@@ -160,7 +161,7 @@ struct Bench {
 
     // MARK: Measuring
 
-    private func measureHerd(lease: String, _ faults: [Fault]) throws -> [String: [Duration]] {
+    private func measureHerd(lease: String, _ faults: [Fault]) throws -> [String: Series] {
         if faults.isEmpty { return [:] }
         let needsDisks = faults.contains(where: \.needsDisks)
         let herd = try Herd(Herd.Options(settings: ["lease_duration": lease], volumes: needsDisks))
@@ -169,11 +170,11 @@ struct Bench {
         try herd.start()
         try herd.until(herd.isWhole, within: Bench.patience)
         try Writer.prepare(try herd.primary().entrance)
-        var found: [String: [Duration]] = [:]
+        var found: [String: Series] = [:]
         for fault in faults where !fault.needsCables || herd.network != nil {
             for _ in 0..<runs {
                 let gap = try measure(fault, herd)
-                found[fault.name, default: []].append(gap)
+                found[fault.name, default: Series()].add(gap)
                 say("  lease \(lease), \(fault.name): \(gap.forPeople)")
             }
         }
@@ -242,17 +243,7 @@ struct Bench {
         try herd.destroy()
     }
 
-    // MARK: Words
-
-    private func median(_ values: [Duration]) -> Duration { values.sorted()[values.count / 2] }
-
-    private func text(_ values: [Duration]) -> String {
-        "\(median(values).forPeople) [\(values.map(\.forPeople).joined(separator: ", "))]"
-    }
-
-    private func cells(_ values: [Duration]?, _ floor: Duration) -> [String] {
-        guard let values else { return ["needs root", "-"] }
-        let ratio = median(values).seconds / floor.seconds
-        return [text(values), ratio.rounded(toPlaces: 1)]
+    private func cells(_ series: Series?, _ floor: Series) -> [String] {
+        series.map { ["\($0)", $0.ratio(to: floor)] } ?? ["needs root", "-"]
     }
 }

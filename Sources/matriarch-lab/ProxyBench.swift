@@ -127,7 +127,7 @@ struct ProxyBench {
         try herd.start()
         try herd.until(herd.isWhole, within: Self.patience)
         try Writer.prepare(try herd.primary().entrance)
-        var gaps: [Duration] = []
+        var gaps = Series()
         for _ in 0..<runs {
             try herd.until(herd.isWhole, within: Self.patience)
             let old = try herd.primary()
@@ -142,11 +142,10 @@ struct ProxyBench {
             try herd.until("writes come back", within: Self.patience) { writer.count > count + 50 }
             writer.stop()
             let back = Date.now - (Moment.current - writer.longestGap(since: start).until).seconds
-            gaps.append(.seconds(back.timeIntervalSince(try opening(seenBy: others[0]))))
+            gaps.add(.seconds(back.timeIntervalSince(try opening(seenBy: others[0]))))
             try old.returnPower()
         }
-        let each = gaps.map(\.forPeople).joined(separator: ", ")
-        say("  from the new primary's opening to the first write of an old client: \(each)")
+        say("  from the new primary's opening to the first write of an old client: \(gaps)")
         let door = try herd.primary().database
         let start = Moment.current
         for _ in 0..<10 {

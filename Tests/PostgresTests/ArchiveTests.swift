@@ -55,7 +55,7 @@ import Testing
                 try a.kill()
                 try b.arm()
                 _ = try b.promote(PromotionPlan(timeline: 4, skip: [2, 3]))
-                try b.perform(.checkpoint)
+                try b.perform(.checkpoint())
                 #expect(try Files.readText(place + "/00000002.history").hasPrefix("# burnt"))
                 #expect(try Files.readText(place + "/00000003.history") == "real")
                 try b.sql("select pg_switch_wal()")
@@ -89,7 +89,7 @@ import Testing
                 try a.kill()
                 try b.arm()
                 _ = try b.promote(PromotionPlan(timeline: 3, skip: [2]))
-                try b.perform(.checkpoint)
+                try b.perform(.checkpoint())
                 #expect(!Files.exists(b.site.data("pg_wal/archive_status/00000002.history.done")))
                 try Files.replaceDurably(place + "/open", [])
                 // Postgres' own archiver would sleep for a minute.

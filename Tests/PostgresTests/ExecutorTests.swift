@@ -21,7 +21,7 @@ import Testing
                 #expect(try driver.perform(.startPrimary(configuration)).result == .done)
                 #expect(try driver.perform(.configure(configuration)).result.trouble == nil)
                 driver.await("a primary is reported") { $0.state == .primary }
-                #expect(try driver.perform(.checkpoint).result == .done)
+                #expect(try driver.perform(.checkpoint()).result == .done)
                 driver.await("its checkpoint is reported") { $0.checkpointTimeline == 1 }
 
                 let postmaster = try #require(Postmaster.find(a.site))

@@ -129,7 +129,7 @@ private struct Split {
         let opened = try b.promote(PromotionPlan(timeline: 3, skip: [2]))
         b.slots = [a.member.slotName]
         try b.perform(.configure(b.configuration(asPrimary: true)))
-        try b.perform(.checkpoint)
+        try b.perform(.checkpoint())
         try b.sql("insert into t select g, 'new' from generate_series(5001, 6000) g")
         try a.kill()
         try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 3)))

@@ -43,7 +43,7 @@ import Testing
                 try a.perform(.configure(a.configuration(asPrimary: true)))
                 _ = try waitFor("those that waited are let go") { try a.waiting() == "0" ? true : nil }
                 try a.sql("update t set repeat = repeat('y', 800)")
-                let checkpoint = BackgroundOrder(a, .checkpoint)
+                let checkpoint = BackgroundOrder(a, .checkpoint())
                 a.synchronousStandbys = .any(1, ["matriarch:b:b"])
                 #expect(a.attempt(.configure(a.configuration(asPrimary: true))).place != nil)
                 #expect(try a.hangs(try a.openClient(), "insert into t values ('new')"))

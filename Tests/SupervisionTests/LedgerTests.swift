@@ -91,11 +91,11 @@ import Testing
         var failures = Failures()
         for round in 1...4 {
             failures.note(.freeze, "hangs", at: start)
-            failures.note(.checkpoint, "refused", at: start)
+            failures.note(.checkpoint(), "refused", at: start)
             #expect(failures.retryAt("freeze") == start + .milliseconds(250 << round))
         }
         #expect(failures.last?.order == "checkpoint", "the newest is what people are told")
-        failures.clear(.checkpoint)
+        failures.clear(.checkpoint())
         #expect(failures.last?.order == "freeze" && failures.retryAt("checkpoint") == nil)
         #expect(failures.lines.count == 1)
     }

@@ -80,7 +80,7 @@ final class Play {
             // A standby that is stopped does not tell it any more.
             ends[name] = server.report.settled ?? ends[name]
             return word(result)
-        case "checkpoint": return word(server.carryOut(.checkpoint))
+        case "checkpoint": return word(server.carryOut(.checkpoint()))
         case "start": return try start(server, asPrimary: command.has("primary"))
         case "follow": return try follow(server, try source(of: command))
         case "promote":
