@@ -1,4 +1,5 @@
 #include "COpenSSL.h"
+#include "pem.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -193,16 +194,6 @@ static int has_name(X509 *certificate, const char *name) {
     return X509_check_host(certificate, name, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1;
 }
 
-// No terminal to ask at: a key that is locked by a password can't be used.
-static int no_password(char *buffer, int bytes, int writes, void *argument) {
-    (void)buffer, (void)bytes, (void)writes, (void)argument;
-    return 0;
-}
-
-static BIO *reader(peer_tls_text text) {
-    return text.bytes <= INT_MAX ? BIO_new_mem_buf(text.start, (int)text.bytes) : NULL;
-}
-
 // The first certificate is the node's own, further ones lead from it to the authority.
 static int take_chain(SSL_CTX *ssl, peer_tls_text text) {
     BIO *source = reader(text);
@@ -218,8 +209,7 @@ static int take_chain(SSL_CTX *ssl, peer_tls_text text) {
 }
 
 static int take_key(SSL_CTX *ssl, peer_tls_text text) {
-    BIO *source = reader(text);
-    EVP_PKEY *key = source ? PEM_read_bio_PrivateKey(source, NULL, no_password, NULL) : NULL;
+    EVP_PKEY *key = read_key(text);
     int trouble = PEER_TLS_BAD_KEY;
     // One of another kind would be taken, beside the certificate.
     if (key && !X509_check_private_key(SSL_CTX_get0_certificate(ssl), key))
@@ -227,7 +217,6 @@ static int take_key(SSL_CTX *ssl, peer_tls_text text) {
     else if (key && SSL_CTX_use_PrivateKey(ssl, key))
         trouble = PEER_TLS_SOUND;
     EVP_PKEY_free(key);
-    BIO_free(source);
     return trouble;
 }
 
@@ -482,6 +471,25 @@ int peer_tls_handshake(peer_tls_channel *channel) {
 int peer_tls_may_be(const peer_tls_channel *channel, const char *name) {
     X509 *certificate = verified_certificate(channel);
     return certificate ? has_name(certificate, name) : SSL_session_reused(channel->ssl);
+}
+
+static int fingerprint(const X509 *certificate, uint8_t *out) {
+    return certificate && X509_pubkey_digest(certificate, EVP_sha256(), out, NULL);
+}
+
+int peer_tls_own_fingerprint(const peer_tls_context *context, uint8_t *out) {
+    return fingerprint(SSL_CTX_get0_certificate(context->ssl), out);
+}
+
+int peer_tls_peer_fingerprint(const peer_tls_channel *channel, uint8_t *out) {
+    return fingerprint(verified_certificate(channel), out);
+}
+
+int peer_tls_has_common_name(const peer_tls_context *context, const char *name) {
+    X509 *own = SSL_CTX_get0_certificate(context->ssl);
+    char found[256];
+    return own && X509_NAME_get_text_by_NID(X509_get_subject_name(own), NID_commonName, found, sizeof found) > 0 &&
+           strcmp(found, name) == 0;
 }
 
 int peer_tls_read(peer_tls_channel *channel, void *buffer, int length) {

@@ -15,6 +15,8 @@ public struct Configuration: Hashable, Sendable {
     public var tlsCertificateFile: String?
     public var tlsKeyFile: String?
     public var tlsCAFile: String?
+    public var tlsCAKeyFile: String?
+    public var replicationCertificates = CertificateUse.off
 
     // This node
     public var nodeName = ""
@@ -117,6 +119,10 @@ public enum SynchronousMode: String, Hashable, CaseIterable, Sendable {
 
 public enum Switch: String, Hashable, CaseIterable, Sendable {
     case off, on
+}
+
+public enum CertificateUse: String, Hashable, CaseIterable, Sendable {
+    case off, offer, require
 }
 
 public enum Cascade: String, Hashable, CaseIterable, Sendable {

@@ -29,17 +29,25 @@ struct ConfigurationCheck {
         Finding(keys: keys, problem: problem)
     }
 
-    private func membership() -> [Finding] {
-        var found: [Finding] = []
-        let hasProof = configuration.clusterSecretFile != nil || configuration.tlsCertificateFile != nil
-        let parts = ["tls_certificate_file", "tls_key_file", "tls_ca_file"]
-        let missing = parts.filter { !configuration.isSet($0) }
-        if !missing.isEmpty, missing.count < parts.count {
-            found.append(
-                contradiction(
-                    parts,
-                    "a certificate needs all of \(parts.joined(separator: ", ")): set \(missing[0]) too"))
+    private func certificates() -> [Finding] {
+        let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
+        if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
+            let problem = "with it this node issues its own certificate: take it out, or \(other)"
+            return [contradiction([issuer], problem)]
         }
+        let parts = (configuration.isSet(issuer) ? [issuer] : own) + ["tls_ca_file"]
+        let missing = parts.filter { !configuration.isSet($0) }
+        guard !missing.isEmpty, missing.count < parts.count else { return [] }
+        let problem = "a certificate needs all of \(parts.joined(separator: ", ")): set \(missing[0]) too"
+        return [contradiction(parts, problem)]
+    }
+
+    private func membership() -> [Finding] {
+        var found = certificates()
+        let proofs = [
+            configuration.clusterSecretFile, configuration.tlsCertificateFile, configuration.tlsCAKeyFile,
+        ]
+        let hasProof = proofs.contains { $0 != nil }
         if !configuration.peers.isEmpty, !hasProof {
             found.append(
                 contradiction(

@@ -63,6 +63,21 @@ extension Setting {
                 The certificates of the authorities that sign the members' certificates, and, if there are \
                 any, their lists of revoked ones.
                 """),
+        Setting(
+            "tls_ca_key_file", \.tlsCAKeyFile, SettingKind<String>.path.orUnset, in: .cluster,
+            change: .restart, example: "/etc/matriarch/ca.key",
+            help: """
+                The private key of an authority in tls_ca_file, in place of tls_certificate_file and \
+                tls_key_file: this node then issues its own certificate, and a new one each week.
+                """),
+        Setting(
+            "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
+            help: """
+                'require': WAL and copies go over TLS only, to those who show the certificate of a member. \
+                Without tls_ca_file the certificates are issued from the cluster's secret. Postgres shows \
+                this node's to clients too, in place of ssl_cert_file. 'offer' gets along with both other \
+                values: a running cluster goes through it, node by node.
+                """),
     ]
 
     private static let node = [

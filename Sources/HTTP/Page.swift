@@ -89,6 +89,11 @@ struct Page {
             return Verdict(
                 tone: "good", title: "Writes work", text: "\(primary) is the primary. \(durability)")
         }
+        if missing.contains(primary) {
+            return Verdict(
+                tone: "wait", title: "Writes work",
+                text: "\(primary) is the primary. This node has yet to hear how the members are.")
+        }
         return Verdict(
             tone: "wait",
             title: "Writes work, and \(list(missing)) \(missing.count == 1 ? "is" : "are") missing",

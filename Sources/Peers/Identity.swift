@@ -50,6 +50,8 @@ public struct PeerIdentity: Hashable, Sendable {
     public var advertised: Endpoint?
     /// The protocol version that both ends speak on this link.
     public var version: UInt8
+    /// Of the certificate by which it has proven its name; nil when it showed the secret.
+    public var keyFingerprint: String?
 
     public init(
         name: String, instance: String, nonce: UInt64, agentVersion: String, advertised: Endpoint?,

@@ -173,7 +173,8 @@ final class Link {
         }
         guard channel.proves(hello.nodeName) else { return refuse(.namesAnother(hello.nodeName)) }
         switch owner.judge(hello, on: self) {
-        case .welcome(let peer):
+        case .welcome(var peer):
+            peer.keyFingerprint = channel.keyFingerprint
             decoder.limit = limits.frameBytes
             phase = .open(peer)
             owner.opened(self, peer)

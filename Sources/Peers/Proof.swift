@@ -1,5 +1,4 @@
 internal import COpenSSL
-internal import Platform
 
 /// By what this agent proves itself to its peers, and they to it. With both, either will do: so a cluster
 /// changes from one to the other node by node.
@@ -13,85 +12,28 @@ public struct Proof: Sendable {
     }
 }
 
-/// What proves one member, and the authority that must have signed the others'.
-public struct PeerCertificate: Equatable, Sendable {
-    /// Where the parts are, as the settings say.
-    public struct Paths: Equatable, Sendable {
-        public var certificate: String
-        public var key: String
-        public var authorities: String
-
-        public init(certificate: String, key: String, authorities: String) {
-            self.certificate = certificate
-            self.key = key
-            self.authorities = authorities
-        }
-    }
-
-    let paths: Paths
-    /// The node that it must name.
-    let name: String
-    private let own: [UInt8]
-    private let key: [UInt8]
-    private let authorities: [UInt8]
-    /// When it or an authority in its chain ends, in seconds since 1970. Peers accept it for seven days more.
-    public private(set) var end: Int64 = 0
-
-    private static let maxBytes = 1 << 20
-
-    /// Reads the files, and judges them as a peer would.
-    ///
-    /// - Throws: `CertificateError`, which names the setting and says what would be right.
-    public static func load(_ paths: Paths, for name: String) throws -> PeerCertificate {
-        func read(_ key: String, _ path: String) throws -> [UInt8] {
-            do { return try Files.readAll(path, limit: maxBytes) } catch {
-                throw CertificateError("\(key) = '\(path)': \(error): this user must be able to read it")
-            }
-        }
-        var loaded = PeerCertificate(
-            paths: paths, name: name, own: try read("tls_certificate_file", paths.certificate),
-            key: try read("tls_key_file", paths.key),
-            authorities: try read("tls_ca_file", paths.authorities))
-        loaded.end = try TLSContext(proof: Proof(certificate: loaded)).end ?? 0
-        return loaded
-    }
-
-    private init(paths: Paths, name: String, own: [UInt8], key: [UInt8], authorities: [UInt8]) {
-        self.paths = paths
-        self.name = name
-        self.own = own
-        self.key = key
-        self.authorities = authorities
-    }
-
-    /// Whether whom this one accepts may be somebody else than whom that one does.
-    func hasOtherAuthorities(than other: PeerCertificate) -> Bool { authorities != other.authorities }
-
-    func withTexts<Result>(_ body: (peer_tls_text, peer_tls_text, peer_tls_text) -> Result) -> Result {
-        own.withUnsafeBytes { own in
-            key.withUnsafeBytes { key in
-                authorities.withUnsafeBytes { authorities in
-                    func text(_ bytes: UnsafeRawBufferPointer) -> peer_tls_text {
-                        peer_tls_text(start: bytes.baseAddress, bytes: bytes.count)
-                    }
-                    return body(text(own), text(key), text(authorities))
-                }
-            }
-        }
-    }
-}
-
 /// Why files don't prove this node to its peers, and what would be right.
 public struct CertificateError: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
 
     init(_ description: String) { self.description = description }
 
-    init(_ certificate: PeerCertificate, trouble: UInt32, reason: String) {
-        let paths = certificate.paths
-        let own = "tls_certificate_file = '\(paths.certificate)'"
-        let key = "tls_key_file = '\(paths.key)'"
-        let authorities = "tls_ca_file = '\(paths.authorities)'"
+    init(_ source: PeerCertificate.Source, _ name: String, trouble: UInt32, reason: String) {
+        let (own, key, authorities): (String, String, String)
+        switch source {
+        case .files(let ownPath, let keyPath, let authoritiesPath):
+            (own, key) = ("tls_certificate_file = '\(ownPath)'", "tls_key_file = '\(keyPath)'")
+            authorities = "tls_ca_file = '\(authoritiesPath)'"
+        case .authority(let keyPath, let authoritiesPath):
+            (key, authorities) = ("tls_ca_key_file = '\(keyPath)'", "tls_ca_file = '\(authoritiesPath)'")
+            description =
+                "\(key) gives '\(name)' no certificate (\(reason)): it must be the private key, in PEM form "
+                + "and without a password, of an authority in \(authorities)"
+            return
+        case .secret:
+            description = "the cluster's secret gives '\(name)' no certificate: \(reason)"
+            return
+        }
         description =
             switch trouble {
             case PEER_TLS_BAD_CERTIFICATE.rawValue:
@@ -104,7 +46,7 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
             case PEER_TLS_NOT_TRUSTED.rawValue:
                 "\(own): peers would not accept it: \(reason); it must be signed by an authority in "
                     + "\(authorities), for clients and servers"
-            default: "\(own): it must name node_name, '\(certificate.name)', and names another"
+            default: "\(own): it must name node_name, '\(name)', and names another"
             }
     }
 }

@@ -1,11 +1,10 @@
-import COpenSSL
 import Glibc
 import Platform
 
 /// What makes an agent a member: 256 random bits that every node of a cluster holds in a file.
 ///
 /// Whoever can read the file can join, and claim any name. Hence the strictness about its mode and owner.
-public struct ClusterSecret: Sendable {
+public struct ClusterSecret: Equatable, Sendable {
     /// The first line of the file. A file of another kind must be refused by name, not as a bad secret.
     static let header = "# Matriarch cluster secret, version 1. The same on every node; mode 0600."
     static let headerStart = "# Matriarch cluster secret, version "
@@ -23,8 +22,7 @@ public struct ClusterSecret: Sendable {
 
     init(bytes: [UInt8]) {
         self.bytes = bytes
-        keyIdentity = ClusterSecret.hex(
-            ClusterSecret.derive(from: bytes, for: "matriarch key identity 1", count: 16))
+        keyIdentity = bytes.derived(for: "matriarch key identity 1", count: 16).hexadecimal
     }
 
     /// Reads a secret from its file.
@@ -54,7 +52,7 @@ public struct ClusterSecret: Sendable {
     @discardableResult
     public static func create(_ path: String) throws(SecretError) -> ClusterSecret {
         let secret = ClusterSecret(bytes: SecureRandom.bytes(byteCount))
-        let content = Array("\(header)\n\(hex(secret.bytes))\n".utf8)
+        let content = Array("\(header)\n\(secret.bytes.hexadecimal)\n".utf8)
         do {
             let directory = Files.directory(of: path)
             if !Files.exists(directory) { try Files.makeDirectory(directory, mode: 0o755) }
@@ -84,9 +82,11 @@ public struct ClusterSecret: Sendable {
 
     /// Lends the key of the TLS links; the copy is gone when `body` returns.
     func withTLSKey<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
-        ClusterSecret.derive(from: bytes, for: "matriarch tls psk 1", count: Int(PEER_TLS_KEY_BYTES))
-            .withUnsafeBufferPointer(body)
+        bytes.derived(for: "matriarch tls psk 1").withUnsafeBufferPointer(body)
     }
+
+    /// What the key of the cluster's own authority is made of.
+    var authoritySeed: [UInt8] { bytes.derived(for: "matriarch authority 1") }
 
     // MARK: The file
 
@@ -139,22 +139,6 @@ public struct ClusterSecret: Sendable {
         case UInt8(ascii: "A")...UInt8(ascii: "F"): character - UInt8(ascii: "A") + 10
         default: nil
         }
-    }
-
-    private static func hex(_ bytes: [UInt8]) -> String {
-        let digits = Array("0123456789abcdef".utf8)
-        return String(
-            decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-    }
-
-    /// HKDF: each purpose gets bytes of its own, from which neither the secret nor another purpose's bytes
-    /// follow.
-    private static func derive(from secret: [UInt8], for purpose: String, count: Int) -> [UInt8] {
-        var derived = [UInt8](repeating: 0, count: count)
-        guard psk_hkdf(secret, secret.count, purpose, &derived, count) == 1 else {
-            fatalError("OpenSSL has no HKDF with SHA-256: its default provider is missing or disabled")
-        }
-        return derived
     }
 }
 

@@ -60,6 +60,9 @@ final class TLSChannel {
     /// any.
     func proves(_ name: String) -> Bool { peer_tls_may_be(pointer, name) == 1 }
 
+    /// Of the other side's certificate; nil when it proved itself by the secret.
+    var keyFingerprint: String? { fingerprint { peer_tls_peer_fingerprint(pointer, $0) } }
+
     func read(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         transfer(peer_tls_read(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
     }

@@ -19,18 +19,27 @@ final class TLSContext {
         }
         guard let certificate = proof.certificate else { return }
         var end: Int64 = 0
-        let trouble = certificate.withTexts { own, key, authorities in
-            peer_tls_use_certificate(
-                made, own, key, authorities, certificate.name, &end, &reason, reason.count)
+        let name = certificate.holder.name
+        let trouble = certificate.pair.certificate.withText { own in
+            certificate.pair.key.withText { key in
+                certificate.authorities.withText { authorities in
+                    peer_tls_use_certificate(made, own, key, authorities, name, &end, &reason, reason.count)
+                }
+            }
         }
         self.end = end
         if trouble != Int32(PEER_TLS_SOUND.rawValue) {
             throw CertificateError(
-                certificate, trouble: UInt32(bitPattern: trouble), reason: text(of: reason))
+                certificate.source, name, trouble: UInt32(bitPattern: trouble), reason: text(of: reason))
         }
     }
 
     deinit { peer_tls_context_free(pointer) }
+
+    /// Of our certificate; nil without one.
+    var keyFingerprint: String? { fingerprint { peer_tls_own_fingerprint(pointer, $0) } }
+
+    func hasCommonName(_ name: String) -> Bool { peer_tls_has_common_name(pointer, name) == 1 }
 }
 
 /// OpenSSL cannot be set up; nothing that an operator's settings could cause.

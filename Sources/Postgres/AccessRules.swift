@@ -5,6 +5,7 @@ internal import Supervision
 /// (docs/internals/postgres.md).
 struct AccessRules {
     private static let map = "matriarch"
+    private static let memberMap = "members"
 
     static func hbaFile(_ site: PostgresSite) -> String { site.data("matriarch_hba.conf") }
     static func identFile(_ site: PostgresSite) -> String { site.data("matriarch_ident.conf") }
@@ -18,14 +19,17 @@ struct AccessRules {
             throw PostgresError.refused(
                 "writing pg_hba", "the role name '\(name)' holds a quote or a line break")
         }
-        let hba = try Files.replaceIfDifferent(hbaFile(site), hbaText(configuration))
-        let ident = try Files.replaceIfDifferent(identFile(site), identText(configuration.credentials))
+        let byCertificate = site.replicationTLS?.isRequired == true
+        let names = identText(configuration.credentials) + (byCertificate ? memberLines(configuration) : "")
+        let ident = try Files.replaceIfDifferent(identFile(site), names)
+        let rules = hbaText(configuration, byCertificate: byCertificate)
+        let hba = try Files.replaceIfDifferent(hbaFile(site), rules)
         return hba || ident
     }
 
     /// Passwords over the network by SCRAM only, never by trust: a proxy in front hides where a client comes
     /// from.
-    static func hbaText(_ configuration: ManagedConfiguration) -> String {
+    static func hbaText(_ configuration: ManagedConfiguration, byCertificate: Bool = false) -> String {
         let admin = quoted(configuration.credentials.adminRole)
         let replication = quoted(configuration.credentials.replicationRole)
         var lines = [
@@ -37,8 +41,9 @@ struct AccessRules {
             "host  all,replication  \(admin)  all  reject",
             "# WAL goes to members only; a database connection of the same role serves pg_rewind.",
         ]
+        let (kind, proof) = byCertificate ? ("hostssl", "cert map=\(memberMap)") : ("host", "scram-sha-256")
         for address in sources(configuration.memberAddresses) {
-            lines.append("host  all,replication  \(replication)  \(address)  scram-sha-256")
+            lines.append("\(kind)  all,replication  \(replication)  \(address)  \(proof)")
         }
         lines += [
             "host  all,replication  \(replication)  all  reject",
@@ -55,6 +60,12 @@ struct AccessRules {
         \(map)  \(quoted(OwnUser.name))  \(quoted(credentials.adminRole))
 
         """
+    }
+
+    /// A certificate counts for as long as a member bears its name.
+    private static func memberLines(_ configuration: ManagedConfiguration) -> String {
+        let role = quoted(configuration.credentials.replicationRole)
+        return configuration.memberNames.map { "\(memberMap)  \(quoted($0))  \(role)\n" }.joined()
     }
 
     /// The role that this data directory knows us by; nil before it was ever configured.

@@ -35,11 +35,12 @@ struct Gate {
     }
 
     func open(to upstream: Upstream) throws {
-        let lines = [
+        var lines = [
             "[\(Self.service)]", "host=\(upstream.address)", "port=\(upstream.port)", "user=\(upstream.role)",
             "password=\(upstream.password)", "application_name=\(upstream.applicationName)",
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
         ]
+        lines += (site.replicationTLS?.parameters ?? [:]).map { "\($0)=\($1)" }.sorted()
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
             throw PostgresError.refused("opening the gate", "the upstream's \(key) holds a line break")

@@ -150,6 +150,7 @@ struct ManagedSettings {
         var text = "# Written by matriarchd; changes are lost.\n"
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         for (key, value) in try values(configuration, level) { text += "\(key) = '\(value)'\n" }
+        text += site.replicationTLS?.includeLine ?? ""
         text += "include_if_exists 'matriarch_upstream.conf'\n"
         text += "include_if_exists '\(SlotRecord.fileName)'\n"
         if !Files.exists(site.data(SlotRecord.fileName)) { try SlotRecord(site: site).write() }

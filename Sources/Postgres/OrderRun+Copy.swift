@@ -151,7 +151,7 @@ extension OrderRun {
 
     /// Those of the source that lie outside its data directory: they come to the same paths here.
     private func tablespaces(of plan: ClonePlan) throws -> [Tablespace] {
-        let session = try Session.open(plan.source.parameters, until: Deadline.after(.seconds(15)))
+        let session = try plan.source.session(from: site, until: Deadline.after(.seconds(15)))
         let rows = try session.query(
             """
             select oid, pg_tablespace_location(oid) from pg_tablespace
@@ -207,7 +207,7 @@ extension OrderRun {
     /// Asked before the first byte and seen again in the copy: another system's data must never take our
     /// place.
     private func checkSource(_ plan: ClonePlan, _ doing: String) throws {
-        var parameters = plan.source.parameters
+        var parameters = plan.source.parameters(from: site)
         parameters["replication"] = "true"
         let session = try Session.open(parameters, until: Deadline.after(.seconds(15)))
         let row = try session.command("IDENTIFY_SYSTEM", until: Deadline.after(.seconds(15))).first ?? []
@@ -230,7 +230,7 @@ extension OrderRun {
     ///
     /// Looked up as pg_rewind does it: the replication role may not ask how large a tablespace is.
     func sourceBytes(_ plan: ClonePlan, with spaces: [Tablespace]) throws -> UInt64 {
-        let session = try Session.open(plan.source.parameters, until: Deadline.after(.seconds(15)))
+        let session = try plan.source.session(from: site, until: Deadline.after(.seconds(15)))
         let places = ["base", "global"] + spaces.map { "pg_tblspc/\($0.oid)" }
         let text = try session.query(
             """
@@ -280,7 +280,8 @@ extension OrderRun {
     private func copy(_ plan: ClonePlan, _ spaces: [Tablespace], _ doing: String) throws {
         let arguments =
             [
-                "-D", site.unfinishedDirectory, "-d", plan.source.connection, "--no-password", "-X", "stream",
+                "-D", site.unfinishedDirectory, "-d", plan.source.connection(from: site), "--no-password",
+                "-X", "stream",
                 "-c", "fast", "-P", "-l", plan.source.applicationName,
             ] + spaces.flatMap { ["-T", $0.mapping] }
         do { _ = try copying("pg_basebackup", arguments, from: plan.source, doing) } catch let error

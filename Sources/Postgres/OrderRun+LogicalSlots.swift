@@ -157,7 +157,7 @@ extension OrderRun {
     func fetchSlots(_ plan: SlotFetchPlan) throws {
         let files = SlotFiles(site: site)
         try files.discardFetched()
-        let session = try Session.open(plan.source.parameters, until: Deadline.after(Self.sourcePatience))
+        let session = try plan.source.session(from: site, until: Deadline.after(Self.sourcePatience))
         var reasons: [String] = []
         var laid: [String] = []
         for name in plan.slots {

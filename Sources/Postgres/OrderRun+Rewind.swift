@@ -20,7 +20,8 @@ extension OrderRun {
         let store = DivergedWAL(site: site, segmentBytes: control.segmentBytes)
         note(try store.save(plan.divergence, of: plan.member))
         let fetcher = WALFetcher(
-            wal: wal, sources: [plan.source] + plan.siblings, systemIdentifier: plan.systemIdentifier,
+            site: site, wal: wal, sources: [plan.source] + plan.siblings,
+            systemIdentifier: plan.systemIdentifier,
             segmentBytes: control.segmentBytes)
         try rehearse(plan, fetcher, doing)
         let own = try OwnFiles(in: site.dataDirectory)
@@ -43,7 +44,7 @@ extension OrderRun {
 
     private func arguments(_ plan: RewindPlan) -> [String] {
         [
-            "--target-pgdata", site.dataDirectory, "--source-server", plan.source.connection,
+            "--target-pgdata", site.dataDirectory, "--source-server", plan.source.connection(from: site),
             "--no-ensure-shutdown",
         ]
     }
@@ -70,7 +71,7 @@ extension OrderRun {
     /// Asked of the source itself as well: without a checkpoint on its timeline pg_rewind would say that
     /// there is nothing to do.
     private func checkCheckpoint(of plan: RewindPlan, _ doing: String) throws {
-        let session = try Session.open(plan.source.parameters, until: Deadline.after(.seconds(15)))
+        let session = try plan.source.session(from: site, until: Deadline.after(.seconds(15)))
         let row =
             try session.query(
                 """

@@ -5,20 +5,22 @@ internal import Supervision
 
 extension Upstream {
     /// Connection parameters for libpq.
-    var parameters: [String: String] {
+    func parameters(from site: PostgresSite) -> [String: String] {
         [
             "host": address, "port": String(port), "user": role, "password": password,
             "application_name": applicationName, "dbname": "postgres", "gssencmode": "disable",
             "options": PostgresSite.ownSettings,
-        ]
+        ].merging(site.replicationTLS?.parameters ?? [:]) { $1 }
     }
 
     /// The same as one text for Postgres's programs, without the password.
-    var connection: String {
-        parameters.filter { $0.key != "password" && $0.key != "options" }.sorted { $0.key < $1.key }.map {
-            key, value in
-            "\(key)='\(value.escaped("\\'"))'"
-        }.joined(separator: " ")
+    func connection(from site: PostgresSite) -> String {
+        let shown = parameters(from: site).filter { $0.key != "password" && $0.key != "options" }
+        return shown.map { "\($0)='\($1.escaped("\\'"))'" }.sorted().joined(separator: " ")
+    }
+
+    func session(from site: PostgresSite, until deadline: Int64) throws(PostgresError) -> Session {
+        try Session.open(parameters(from: site), until: deadline)
     }
 
     /// Of a password file. Colons and backslashes are escaped; the connection is the only one that it is for.
@@ -26,7 +28,8 @@ extension Upstream {
 }
 
 extension String {
-    fileprivate func escaped(_ special: String) -> String {
+    /// With a backslash before each of these characters.
+    func escaped(_ special: String) -> String {
         reduce(into: "") { escaped, character in
             if special.contains(character) { escaped.append("\\") }
             escaped.append(character)

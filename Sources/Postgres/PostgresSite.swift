@@ -17,6 +17,8 @@ public struct PostgresSite: Hashable, Sendable {
     public var adminRole: String
     /// A pooler before Postgres is told to pause while the primary changes.
     public var hasPooler = false
+    /// Nil where members know each other by the password alone.
+    public var replicationTLS: ReplicationTLS?
 
     public init(
         dataDirectory: String, binDirectory: String, runtimeDirectory: String, socketDirectory: String,

@@ -129,7 +129,9 @@ final class Survey {
         report.streaming = facts.receiver?.status == "streaming"
         if report.streaming, let receiver = facts.receiver {
             report.streamingFrom = "\(receiver.host):\(receiver.port)"
-            report.streamingName = Facts.applicationName(receiver.conninfo)
+            // Without a name it is not the stream that is wanted, and is begun anew.
+            let isAsSet = ReplicationTLS.isFollowed(site.replicationTLS, by: receiver.conninfo)
+            report.streamingName = isAsSet ? Facts.applicationName(receiver.conninfo) : nil
         }
         guard let end = [facts.received, facts.replayed].compactMap({ $0 }).max() else { return }
         let wal = WALDirectory(site.dataDirectory)

@@ -4,6 +4,7 @@ internal import Supervision
 
 /// Brings single segments of WAL from other members, as files, by the functions that pg_rewind uses too.
 struct WALFetcher {
+    let site: PostgresSite
     let wal: WALDirectory
     /// The primary first.
     let sources: [Upstream]
@@ -36,7 +37,7 @@ struct WALFetcher {
 
     /// Where a primary's log ends on its disk now.
     func position(of source: Upstream) throws -> LSN {
-        let session = try Session.open(source.parameters, until: Deadline.after(Self.patience))
+        let session = try source.session(from: site, until: Deadline.after(Self.patience))
         let text = try session.query(
             "select pg_current_wal_flush_lsn()", until: Deadline.after(Self.patience)
         )
@@ -58,7 +59,7 @@ struct WALFetcher {
     }
 
     private func read(_ name: String, from source: Upstream) throws -> [UInt8] {
-        let session = try Session.open(source.parameters, until: Deadline.after(Self.patience))
+        let session = try source.session(from: site, until: Deadline.after(Self.patience))
         var bytes: [UInt8] = []
         bytes.reserveCapacity(Int(segmentBytes))
         while UInt64(bytes.count) < segmentBytes {

@@ -19,8 +19,8 @@ struct Pipe: Equatable, Sendable {
     var isHeld = false
     /// Bytes read since the other side last spoke.
     var streak = 0
-    /// A bulk stream is not read for a moment. Passed on piece by piece as it comes, it costs two wake-ups for
-    /// each 8 kB.
+    /// A bulk stream is not read for a moment. Passed on piece by piece as it comes, it costs two wake-ups
+    /// for each 8 kB.
     var isResting = false
 
     init(isBetweenCommands: Bool = false) { self.isBetweenCommands = isBetweenCommands }

@@ -35,6 +35,8 @@ public struct ClusterDocument: RegisterDocument {
         /// Nil before there is one.
         var postgresSettings: [PostgresSetting]?
         var wantedLeaseMilliseconds: Int64?
+        /// Nil before there is one.
+        var revokedKeys: [RevokedKey]?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -142,6 +144,11 @@ public struct ClusterDocument: RegisterDocument {
     public var wantedLeaseMilliseconds: Int64? {
         get { cell[0].wantedLeaseMilliseconds }
         set { cell[0].wantedLeaseMilliseconds = newValue }
+    }
+    /// The newest last.
+    var revokedKeys: [RevokedKey] {
+        get { cell[0].revokedKeys ?? [] }
+        set { cell[0].revokedKeys = newValue.isEmpty ? nil : newValue }
     }
     /// Of Postgres, on all members; sorted by name.
     public var postgresSettings: [PostgresSetting] {

@@ -34,7 +34,7 @@ extension ClusterDocument {
         }
         guard let primary = next.primary?.member else { return next }
         // Who was to be removed is needed now, and as primary it would remove itself.
-        return next.changing(primary) { $0.isLeaving = false }
+        return next.keeping(primary)
     }
 
     /// Every number that must not be used on the way to the reserved one.

@@ -70,6 +70,7 @@ extension ClusterDocument {
             memberAddresses: members.map(\.address).sorted(), slots: slots,
             credentials: credentials, lease: lease, isPrimary: isPrimary,
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
+        configuration.memberNames = members.map(\.id.name)
         configuration.settings = postgresSettings
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)
         return configuration

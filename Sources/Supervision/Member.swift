@@ -35,6 +35,8 @@ public struct Member: Hashable, Codable, Sendable {
     public var isLeaving = false
     /// How many new copies of its data operators have asked for.
     public var copiesAsked = 0
+    /// Of the key in its certificate; nil without one. An older leader drops it: the next is told again.
+    public var keyFingerprint: String?
 
     public init(
         id: MemberID, instance: Instance, incarnation: Int = 1, address: String, postgresPort: Int = 5433,
@@ -65,7 +67,7 @@ public struct Member: Hashable, Codable, Sendable {
     /// Whether `other`, of the same instance, says the same about where and what it is.
     public func isDescribed(by other: Member) -> Bool {
         address == other.address && postgresPort == other.postgresPort && peerPort == other.peerPort
-            && region == other.region && tags == other.tags
+            && region == other.region && tags == other.tags && keyFingerprint == other.keyFingerprint
     }
 
     /// The name under which a *valid* standby's walreceiver reports, and nothing else ever does.

@@ -48,6 +48,7 @@ extension ClusterDocument {
                 member.address, member.postgresPort, member.peerPort
             )
             (known.region, known.tags) = (member.region, member.tags)
+            known.keyFingerprint = member.keyFingerprint
         }
     }
 

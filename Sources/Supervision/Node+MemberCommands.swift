@@ -26,7 +26,7 @@ extension Node {
                 "\(member) is the primary: hand over first with `matriarch switchover`, then remove it")
         }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
-        let next = document.changing(member) { $0.isLeaving = true }
+        let next = document.revokingKey(of: member).changing(member) { $0.isLeaving = true }
         if let reason = quorumLost(with: next) { return .refused(reason) }
         record(.init("member-leaving", .notice, "\(member) is to be removed (asked by command)"))
         drive(.propose(next))

@@ -162,6 +162,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var isQuorum = false
     /// Addresses from which replication is let in: the members'.
     public var memberAddresses: [String]
+    /// Whose certificates are let in for replication, sorted.
+    public var memberNames: [String] = []
     /// Physical slots to keep; others of ours are dropped.
     public var slots: [String]
     public var credentials: Credentials

@@ -40,8 +40,8 @@ final class Agent {
     private var nextRequest: RequestID = 1
     /// A heartbeat is the same for all: it is put into bytes once.
     private var lastSent: (envelope: Envelope, frame: [UInt8])?
-    /// Peers whose messages can't be read, and when people were told.
-    private var misunderstood: [String: Instant] = [:]
+    /// Peers whose messages are passed over, and when people were told.
+    private var complaints: [String: Instant] = [:]
     private(set) var exitCode: Int32?
     var onExit: (() -> Void)?
     var onStartOver: (() -> Void)?
@@ -77,7 +77,7 @@ final class Agent {
         settingsDesk.agent = self
         proxyLink?.onQuestion = { [unowned primaryDesk] in primaryDesk.ask($0, $1) }
         network.delegate = self
-        certificates?.onRenewal = { [unowned network] in try network.renew($0) }
+        certificates?.onRenewal = { [unowned self] in try renew($0) }
         certificates?.onWord = { [unowned self] in tell("certificate", $0, $1) }
         publisher.show(journal.newest)
     }
@@ -159,6 +159,13 @@ final class Agent {
         Log.writeJSON(configuration.logFormat == .json)
         var settings = node.settings
         configuration.renew(&settings)
+        node.reload(settings)
+    }
+
+    private func renew(_ proof: Proof) throws {
+        try network.renew(proof)
+        var settings = node.settings
+        settings.member.keyFingerprint = proof.certificate?.keyFingerprint
         node.reload(settings)
     }
 
@@ -302,6 +309,11 @@ extension Agent: PeerNetworkDelegate {
         let sender = Sender(member: MemberID(peer.name), instance: peer.instance, nonce: peer.nonce)
         var channel: Channel?
         if case .incoming(let connection) = via { channel = connection.number }
+        if let rebuff = peer.keyFingerprint.flatMap({ node.rebuff(of: sender, holding: $0) }) {
+            if let channel { send(rebuff, to: .channel(channel)) }
+            guard isComplaintDue(about: peer) else { return }
+            return tell("peer-refused", .warning, "\(peer.name) is not heard: its certificate is revoked")
+        }
         switch envelope.body {
         case .question(let id, let text): questions.answer(id, text, from: sender, on: channel)
         case .reply(let id, let text): questions.take(id, text, from: sender)
@@ -322,11 +334,16 @@ extension Agent: PeerNetworkDelegate {
     }
 
     /// Agents say the same many times a second: once in a while for each peer is enough.
-    private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
+    private func isComplaintDue(about peer: PeerIdentity) -> Bool {
         let now = Agent.now()
-        if let last = misunderstood[peer.name], now - last < Agent.complaintInterval { return }
-        if misunderstood.count >= network.limits.guests { misunderstood = [:] }
-        misunderstood[peer.name] = now
+        if let last = complaints[peer.name], now - last < Agent.complaintInterval { return false }
+        if complaints.count >= network.limits.guests { complaints = [:] }
+        complaints[peer.name] = now
+        return true
+    }
+
+    private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
+        guard isComplaintDue(about: peer) else { return }
         tell(
             "not-understood", .alarm,
             "\(peer.name), whose matriarchd is \(peer.agentVersion), sent \(error); matriarchd is "

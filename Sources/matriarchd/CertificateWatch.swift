@@ -1,9 +1,11 @@
 import Consensus
 import Peers
 import Platform
+import Postgres
 import Supervision
 
-/// Takes this node's certificate anew when its files have changed, and warns before it ends.
+/// Takes this node's certificate anew when its files have changed or a new one is due, and warns before it
+/// ends.
 final class CertificateWatch {
     private static let interval: Duration = .seconds(60)
     /// People are told when fewer days are left than these, each time once.
@@ -16,20 +18,17 @@ final class CertificateWatch {
     private let loop: EventLoop
     /// Disks may not answer.
     private let worker: WorkerThread
-    private let paths: PeerCertificate.Paths
-    private let name: String
+    private let site: PostgresSite
     private var proof: Proof
     private var told = 0
     private var complaint: String?
 
     /// Nil for a node that proves itself by a secret alone.
-    init?(_ proof: Proof, _ paths: PeerCertificate.Paths?, for name: String, loop: EventLoop)
-        throws(SystemError)
-    {
-        guard let paths, proof.certificate != nil else { return nil }
+    init?(_ proof: Proof, site: PostgresSite, loop: EventLoop) throws {
+        guard let certificate = proof.certificate else { return nil }
+        try certificate.install(at: site)
         self.loop = loop
-        self.paths = paths
-        self.name = name
+        self.site = site
         self.proof = proof
         worker = try WorkerThread(name: "certificates", loop: loop, capacity: 1)
     }
@@ -46,24 +45,25 @@ final class CertificateWatch {
 
     /// Reads the files; also asked for by SIGHUP. One look at a time: a disk that hangs needs no second one.
     func look() {
-        let (paths, name) = (paths, name)
-        try? worker.submit(
-            { Result { try PeerCertificate.load(paths, for: name) } }, then: { [weak self] in self?.take($0) }
-        )
+        let renew: @Sendable () throws -> PeerCertificate? = { [certificate = proof.certificate, site] in
+            let next = try certificate?.successor(at: WallClock.now().seconds)
+            try next?.install(at: site)
+            return next
+        }
+        try? worker.submit({ Result(catching: renew) }, then: { [weak self] in self?.take($0) })
     }
 
-    private func take(_ found: Result<PeerCertificate, any Error>) {
+    private func take(_ found: Result<PeerCertificate?, any Error>) {
         do {
-            let certificate = try found.get()
+            let next = try found.get()
             complaint = nil
-            guard certificate != proof.certificate else { return }
+            guard let certificate = next else { return }
             var renewed = proof
             renewed.certificate = certificate
             try onRenewal?(renewed)
             proof = renewed
             told = 0
-            onWord?(
-                .notice, "new certificates are used from now on: \(paths.certificate), \(paths.authorities)")
+            onWord?(.notice, "new certificates are used from now on")
             warn()
         } catch {
             let text = "the certificate in use stays: \(error)"
@@ -73,8 +73,8 @@ final class CertificateWatch {
     }
 
     private func warn() {
-        guard let end = proof.certificate?.end else { return }
-        let left = end - WallClock.now().seconds
+        guard let certificate = proof.certificate else { return }
+        let left = certificate.end - WallClock.now().seconds
         let stage = Self.warnings.count { left < $0 * 86_400 }
         defer { told = stage }
         guard stage > told else { return }
@@ -82,6 +82,6 @@ final class CertificateWatch {
             left < 0 ? "has ended: peers accept it for seven days more" : "ends in \(left / 86_400) days"
         onWord?(
             stage > 1 ? .alarm : .warning,
-            "this node's certificate \(when); put a new one into \(paths.certificate)")
+            "this node's certificate \(when); \(certificate.source.remedy)")
     }
 }

@@ -79,36 +79,6 @@ extension Configuration {
         }
         return line
     }
-
-    /// By what peers prove themselves: a certificate, a secret, or either of them.
-    func loadProof() throws -> Proof {
-        let certificate = try certificatePaths.map { try PeerCertificate.load($0, for: nodeName) }
-        let isLeft = clusterSecretFile == nil && Files.exists(clusterSecretPath)
-        if certificate != nil, isLeft {
-            // Else a node that made its own when it founded the cluster would leave the others behind.
-            Log.notice(
-                "the secret is accepted beside certificates until its file is gone: \(clusterSecretPath)")
-        }
-        let needsSecret = certificate == nil || clusterSecretFile != nil || isLeft
-        return Proof(secret: needsSecret ? try loadSecret() : nil, certificate: certificate)
-    }
-
-    /// Nil when members prove themselves by a secret alone.
-    var certificatePaths: PeerCertificate.Paths? {
-        guard let tlsCertificateFile, let tlsKeyFile, let tlsCAFile else { return nil }
-        return PeerCertificate.Paths(
-            certificate: tlsCertificateFile, key: tlsKeyFile, authorities: tlsCAFile)
-    }
-
-    /// A node without peers makes its own, to be copied to those that join later.
-    private func loadSecret() throws -> ClusterSecret {
-        let path = clusterSecretPath
-        if clusterSecretFile == nil, peers.isEmpty, !Files.exists(path) {
-            Log.notice("no cluster secret yet: made one", [("file", path)])
-            return try ClusterSecret.create(path)
-        }
-        return try ClusterSecret.load(path)
-    }
 }
 
 /// The cluster's passwords where the operator finds them, mode 0600.

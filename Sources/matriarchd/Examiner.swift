@@ -81,13 +81,13 @@ final class Examiner {
     /// What this node proves itself with, as its files are now.
     private static func proofFindings(_ configuration: Configuration) -> [Finding] {
         // A node without peers makes its own secret when it starts.
-        let hasFiles = configuration.clusterSecretFile != nil || configuration.certificatePaths != nil
+        let hasFiles = configuration.clusterSecretFile != nil || configuration.tlsCAFile != nil
         if !hasFiles, !Files.exists(configuration.clusterSecretPath) { return [] }
         do {
-            guard let end = try configuration.loadProof().certificate?.end else { return [] }
+            guard let certificate = try configuration.loadProof().certificate else { return [] }
             return endFindings(
-                end, of: "the certificate of this node", "peers turn away after seven days more",
-                remedy: "put a new one in \(configuration.tlsCertificateFile ?? "")")
+                certificate.end, of: "the certificate of this node", "peers turn away after seven days more",
+                remedy: certificate.source.remedy)
         } catch {
             let remedy =
                 error is SecretError

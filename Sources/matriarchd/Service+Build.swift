@@ -21,6 +21,8 @@ extension Service {
         if configuration.nodeKind == .data {
             try checkPostgres(site, &settings, isMember: loaded.durable.hard.committed != nil)
         }
+        let proof = try configuration.loadProof(instance: loaded.durable.instance)
+        settings.member.keyFingerprint = proof.certificate?.keyFingerprint
         let nonce = SecureRandom.seed()
         let node = Node(
             settings: settings, durable: loaded.durable, promise: loaded.promise, sameBoot: loaded.sameBoot,
@@ -51,7 +53,6 @@ extension Service {
         let door = GuardDoor(socketPath: keeper.socketPath, session: keeper.agentSession)
         let executor = try PostgresExecutor(site: site, door: door, loop: loop, poller: poller)
         let resolver = try Resolver(loop: loop, memory: configuration.stateDirectory + "/addresses")
-        let proof = try configuration.loadProof()
         let agent = Agent(
             Agent.Parts(
                 loop: loop, configuration: configuration, journal: try journal(loop),
@@ -61,8 +62,7 @@ extension Service {
                 poller: poller, writeProbe: writeProbe, health: health,
                 sampling: sampling(loop, poller, reference),
                 clients: try ClientFinder(site: site, loop: loop), places: try PlaceWatch(site: site),
-                certificates: try CertificateWatch(
-                    proof, configuration.certificatePaths, for: configuration.nodeName, loop: loop),
+                certificates: try CertificateWatch(proof, site: site, loop: loop),
                 examiner: try Examiner(loop: loop),
                 hooks: try Hooks(loop: loop), states: states, directory: directory, node: node))
         reference.agent = agent

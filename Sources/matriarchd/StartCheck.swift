@@ -15,6 +15,10 @@ extension Configuration {
             port: postgresPort, listenAddresses: listenAddress,
             clusterName: clusterName, adminRole: adminRole)
         site.hasPooler = pgbouncerSocket != nil
+        if replicationCertificates != .off, nodeKind == .data {
+            site.replicationTLS = ReplicationTLS(
+                runtimeDirectory: runtimeDirectory, isRequired: replicationCertificates == .require)
+        }
         return site
     }
 
@@ -64,7 +68,8 @@ extension Configuration {
         }
         if !isRoot, let problem = stateProblem() { problems.append(problem) }
         do { try checkFounding() } catch { problems.append("\(error)") }
-        let proofs = [clusterSecretFile, tlsCertificateFile, tlsKeyFile, tlsCAFile].compactMap { $0 }
+        let proofs = [clusterSecretFile, tlsCertificateFile, tlsKeyFile, tlsCAFile, tlsCAKeyFile]
+            .compactMap { $0 }
         if proofs.isEmpty || isRoot && proofs.allSatisfy(Files.exists) { return problems }
         do { _ = try loadProof() } catch { problems.append("\(error)") }
         return problems

@@ -11,13 +11,7 @@ extension RealPostgres {
         @Test("A herd goes from a secret to certificates node by node under load, and takes renewed ones")
         func change() throws {
             let herd = try Arena.makeHerd(lease: Arena.longLease)
-            let room = try TemporaryDirectory("authority", owner: "postgres")
-            let page = try ManualPage("docs/operate/security.md")
-            let block = try #require(page.blocks.first { $0.heading.hasPrefix("Certificates") })
-            func type(_ text: String) throws {
-                try Tool.run(["sh", "-ec", "cd \(room.path)\n\(text)\nchown postgres *"])
-            }
-            try type(block.text)
+            let room = try authority()
             try Arena.trial(on: herd, once: herd.isWhole) { herd, trial in
                 try Arena.untilPromisesAreOver(herd, lease: Arena.longLease)
                 let primary = try herd.primary()
@@ -37,7 +31,7 @@ extension RealPostgres {
                     """
                     openssl x509 -req -in pg2.csr -CA ca.crt -CAkey ca.key -CAcreateserial \
                         -days 20 -out pg2.crt
-                    """)
+                    """, in: room)
                 let node = try herd.node("pg2")
                 try node.signalAgent(SIGHUP)
                 try herd.until("the new one is taken, and its end is told") {
@@ -51,8 +45,20 @@ extension RealPostgres {
             }
         }
 
+        /// A directory with what the manual's commands make.
+        func authority() throws -> TemporaryDirectory {
+            let room = try TemporaryDirectory("authority", owner: "postgres")
+            let page = try ManualPage("docs/operate/security.md")
+            try type(try #require(page.blocks.first { $0.heading.hasPrefix("Certificates") }).text, in: room)
+            return room
+        }
+
+        func type(_ text: String, in room: TemporaryDirectory) throws {
+            try Tool.run(["sh", "-ec", "cd \(room.path)\n\(text)\nchown postgres *"])
+        }
+
         /// Another agent over the same Postgres.
-        private func beginAnew(_ node: HerdNode, _ herd: Herd) throws {
+        func beginAnew(_ node: HerdNode, _ herd: Herd) throws {
             func starts() -> Int { node.log().split(separator: "\n").count { $0.contains(" runs node=") } }
             let before = starts()
             try node.signalAgent(SIGUSR2)

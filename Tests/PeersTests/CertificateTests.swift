@@ -30,10 +30,10 @@ import Testing
     private func certificate(_ file: String, for name: String, authority: String = "ca") throws
         -> PeerCertificate
     {
-        let paths = PeerCertificate.Paths(
+        let files = PeerCertificate.Source.files(
             certificate: room.path + "/\(file).crt", key: room.path + "/\(file).key",
             authorities: room.path + "/\(authority).crt")
-        return try PeerCertificate.load(paths, for: name)
+        return try PeerCertificate(files, for: .init(name: name, instance: ""), at: WallClock.now().seconds)
     }
 
     private func station(_ name: String) throws -> Station {

@@ -30,6 +30,21 @@ struct RelayingTests {
         try waitUntil("the session is gone") { try proxy.state().sessions == 0 }
     }
 
+    /// Piece by piece, so that the proxy reads it dry each time and rests.
+    @Test func aBulkStreamComesToItsEndInEitherDirection() throws {
+        let (proxy, client, server) = try session()
+        for (source, sink) in [(server, client), (client, server), (server, client)] {
+            for number in 0..<Limit.bulkBytes / Limit.bulkPieceBytes + 20 {
+                let piece = [UInt8](repeating: UInt8(number % 251), count: Limit.bulkPieceBytes)
+                try source.send(piece)
+                try #require(try sink.receive(piece.count) == piece)
+            }
+        }
+        server.close()
+        #expect(try client.receiveToEnd() == [])
+        try waitUntil("the session is gone") { try proxy.state().sessions == 0 }
+    }
+
     @Test func lastWordsBeforeACloseArrive() throws {
         let (proxy, client, server) = try session()
         let words = [UInt8](repeating: 7, count: 3_000_000)

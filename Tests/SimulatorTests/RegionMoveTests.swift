@@ -64,6 +64,18 @@ import Testing
         #expect(herd.violation == nil, "\(herd.traceTail)")
     }
 
+    @Test func whatClientsDoNotWaitForComesAfterTheOpening() throws {
+        let herd = whole()
+        let old = try #require(herd.primary)
+        let left = try #require(herd.document?.voters.current.first { $0 != old })
+        herd.moveLeadership(to: "north", at: old)
+        #expect(herd.run(within: .seconds(30)) { $0.rule(left) == "give-way" } != nil, "\(herd.traceTail)")
+        let rule = herd.document?.durability.current
+        #expect(herd.run(within: .seconds(30)) { $0.rule(left) != "give-way" } != nil)
+        #expect(region(herd.primary, herd) == "north")
+        #expect(herd.document?.durability.current == rule)
+    }
+
     /// A far region changes nothing at home, and a move across the world comes to its end.
     @Test(arguments: [(50, 5), (200, 5), (400, 5), (400, 2)] as [(Int64, Int64)])
     func theDistanceCostsOnlyTheMove(_ roundTrip: Int64, lease: Int64) throws {

@@ -1,6 +1,6 @@
 // TLS 1.3 between holders of one secret, or of certificates of one authority, for sockets that never block.
 //
-// Everything of OpenSSL that the agents' links need, behind a dozen functions: macros, C callbacks and the
+// Everything of OpenSSL that the agents' links need, behind plain functions: macros, C callbacks and the
 // thread's error queue stay in COpenSSL.c, and no OpenSSL type is seen by Swift. A context may be shared by
 // threads; a channel belongs to one thread.
 #pragma once
@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #define PEER_TLS_KEY_BYTES 32
+#define PEER_TLS_FINGERPRINT_BYTES 32
 #define PEER_TLS_MAX_IDENTITY_BYTES 128
 // How long a certificate is still accepted after its end, and before its beginning.
 #define PEER_TLS_GRACE_SECONDS (7 * 24 * 3600)
@@ -78,6 +79,13 @@ int peer_tls_handshake(peer_tls_channel *channel);
 // nobody.
 int peer_tls_may_be(const peer_tls_channel *channel, const char *name);
 
+// SHA-256 of the public key in our certificate, and in the other side's. 0 when there is none.
+int peer_tls_own_fingerprint(const peer_tls_context *context, uint8_t *out);
+int peer_tls_peer_fingerprint(const peer_tls_channel *channel, uint8_t *out);
+
+// Whether our certificate's subject has exactly this common name.
+int peer_tls_has_common_name(const peer_tls_context *context, const char *name);
+
 // Bytes read or written (at least one), or a peer_tls_result. A write that wants more MUST be repeated with
 // the same bytes first; the buffer may have moved.
 int peer_tls_read(peer_tls_channel *channel, void *buffer, int length);
@@ -96,3 +104,14 @@ int psk_hkdf(const uint8_t *secret, size_t secret_bytes, const char *purpose, ui
 
 // When the first certificate in a text of PEM form ends, in seconds since 1970; -1 when there is none.
 int64_t pem_certificate_end(const void *text, size_t bytes);
+
+typedef struct {
+    int64_t begin, end;  // seconds since 1970
+    int is_authority;    // signs itself; else it is for clients and servers, and signed by:
+    peer_tls_text authorities, authority_key;
+} certificate_order;
+
+// Writes a certificate for `name` and then its key, in PEM form and with a zero behind. The key follows from
+// `seed`, of PEER_TLS_KEY_BYTES. Returns a peer_tls_trouble.
+int certificate_issue(certificate_order order, const char *name, const uint8_t *seed, uint8_t *out,
+                      int out_bytes);

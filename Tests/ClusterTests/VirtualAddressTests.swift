@@ -5,16 +5,32 @@ import TestSupport
 import Testing
 
 extension RealPostgres {
-    @Suite(
-        "keepalived as we set it up", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd,
-        .requiresTools("keepalived", "curl"))
-    struct KeepalivedTests {
+    /// Programs of others move an address by our checks, with the files that we ship for them.
+    @Suite("A virtual address", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct VirtualAddressTests {
         private static let address = "10.77.0.100"
+        private static let manager = SourceTree.root + "/.build/vip-manager/usr/bin/vip-manager"
 
-        @Test("The address is where the primary is: after a loss, a switchover and an isolation")
-        func follows() throws {
+        @Test("keepalived keeps it where the primary is", .requiresTools("keepalived", "curl"))
+        func keepalived() throws {
+            try follow(by: "keepalived.conf") { file in
+                let pids = ["--pid", "--vrrp_pid", "--checkers_pid"].flatMap { [$0, file + $0] }
+                return ["keepalived", "-n", "-l", "-D", "-P", "-f", file] + pids
+            }
+        }
+
+        @Test(
+            "vip-manager keeps it where the primary is",
+            .enabled(if: Files.exists(manager), "needs vip-manager 3; run: scripts/vip-manager"))
+        func vipManager() throws { try follow(by: "vip-manager.yml") { [Self.manager, "--config", $0] } }
+
+        private func follow(by file: String, _ command: (_ path: String) -> [String]) throws {
             try Arena.trial { herd, trial in
-                let keepers = try herd.nodes.map { try Keepalived(beside: $0, of: herd, Self.address) }
+                let keepers = try herd.nodes.map { node in
+                    try Keeper(of: Self.address, beside: node, by: file) {
+                        try inside(node, herd) + command($0)
+                    }
+                }
                 defer { withExtendedLifetime(keepers) {} }
                 func expectFollowed(_ occasion: String) throws {
                     try herd.until("the address is the primary's \(occasion)", within: Arena.patience) {
@@ -54,25 +70,20 @@ private func inside(_ node: HerdNode, _ herd: Herd) throws -> [String] {
     return ["ip", "netns", "exec", port.namespace]
 }
 
-/// Debian's keepalived on a node's machine, with the file that we ship but for address and device. Ends with
-/// its owner.
-private final class Keepalived {
+/// A program on a node's machine, with a file of `etc` but for address and device. Ends with its owner.
+private final class Keeper {
     private let directory: TemporaryDirectory
     private let process: ChildProcess
 
-    init(beside node: HerdNode, of herd: Herd, _ address: String) throws {
-        let directory = try TemporaryDirectory("keepalived")
-        self.directory = directory
-        let settings = try SourceTree.read(SourceTree.root + "/etc/keepalived.conf")
+    init(of address: String, beside node: HerdNode, by file: String, _ command: (String) throws -> [String])
+        throws
+    {
+        directory = try TemporaryDirectory("keeper")
+        let settings = try SourceTree.read(SourceTree.root + "/etc/" + file)
             .replacing("eth0", with: "herd0").replacing("10.0.0.100", with: address)
             .replacing("127.0.0.1", with: node.eyeAddress)
-        let file = try directory.write(settings, to: "keepalived.conf")
-        let pids = ["--pid", "--vrrp_pid", "--checkers_pid"].flatMap {
-            [$0, directory.file("\($0.dropFirst(2))")]
-        }
         process = try ChildProcess.spawn(
-            executable: "/usr/bin/env",
-            arguments: try inside(node, herd) + ["keepalived", "-n", "-l", "-D", "-P", "-f", file] + pids,
+            executable: "/usr/bin/env", arguments: try command(directory.write(settings, to: file)),
             standardOutput: .discard, standardError: .discard)
     }
 

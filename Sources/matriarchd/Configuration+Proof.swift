@@ -1,0 +1,57 @@
+import Config
+import Peers
+import Platform
+import Postgres
+
+extension Configuration {
+    /// By what peers prove themselves: a certificate, a secret, or either of them.
+    ///
+    /// - Parameter instance: for whom a certificate is issued; any will do to see whether one can be.
+    func loadProof(instance: String = "") throws -> Proof {
+        var source = operatorsCertificate
+        let isLeft = clusterSecretFile == nil && Files.exists(clusterSecretPath)
+        if source != nil, isLeft {
+            // Else a node that made its own when it founded the cluster would leave the others behind.
+            Log.notice(
+                "the secret is accepted beside certificates until its file is gone: \(clusterSecretPath)")
+        }
+        let secret = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
+        if source == nil, replicationCertificates != .off { source = secret.map { .secret($0) } }
+        let holder = PeerCertificate.Holder(name: nodeName, instance: instance)
+        let certificate = try source.map { try PeerCertificate($0, for: holder, at: WallClock.now().seconds) }
+        try certificate?.check(for: postgresSite)
+        return Proof(secret: secret, certificate: certificate)
+    }
+
+    private var operatorsCertificate: PeerCertificate.Source? {
+        guard let tlsCAFile else { return nil }
+        if let tlsCAKeyFile { return .authority(key: tlsCAKeyFile, authorities: tlsCAFile) }
+        guard let tlsCertificateFile, let tlsKeyFile else { return nil }
+        return .files(certificate: tlsCertificateFile, key: tlsKeyFile, authorities: tlsCAFile)
+    }
+
+    /// A node without peers makes its own, to be copied to those that join later.
+    private func loadSecret() throws -> ClusterSecret {
+        let path = clusterSecretPath
+        if clusterSecretFile == nil, peers.isEmpty, !Files.exists(path) {
+            Log.notice("no cluster secret yet: made one", [("file", path)])
+            return try ClusterSecret.create(path)
+        }
+        return try ClusterSecret.load(path)
+    }
+}
+
+extension PeerCertificate {
+    /// Gives it to Postgres, where replication goes by certificates. Writes files.
+    func install(at site: PostgresSite) throws {
+        try check(for: site)
+        try site.replicationTLS?.install(member: textWithKey, authorities: authorities, at: site)
+    }
+
+    fileprivate func check(for site: PostgresSite) throws(StartError) {
+        guard site.replicationTLS != nil, !isNamedByCommonName else { return }
+        throw StartError(
+            "tls_certificate_file: for replication_certificates its common name (CN) must be the node_name; "
+                + "Postgres looks at no other")
+    }
+}

@@ -1,0 +1,32 @@
+import Supervision
+import TestSupport
+import Testing
+
+@testable import Postgres
+
+struct CheckpointTests {
+    @Test(.requiresPostgres) func aSuccessorHasLittleOfASegmentToFetchAgain() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                try b.join(a)
+                func megabytes(_ place: String, at server: Instance) throws -> String? {
+                    try server.sql("select div(mod(\(place) - '0/0', 16777216), 1048576)")
+                }
+                try a.sql("select pg_switch_wal()")
+                try a.sql("select pg_logical_emit_message(true, 'test', repeat('x', 8000000))")
+                try a.perform(.checkpoint())
+                #expect(try megabytes("pg_current_wal_lsn()", at: a) == "7")
+                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                try b.catchUp(with: a)
+                #expect(try megabytes("pg_last_wal_receive_lsn()", at: b) == "0")
+                // One that has just begun is not given up.
+                let segment = "select pg_walfile_name(pg_current_wal_lsn())"
+                let begun = try a.sql(segment)
+                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                #expect(try a.sql(segment) == begun)
+            }
+        }
+    }
+}
