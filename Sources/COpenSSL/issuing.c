@@ -27,7 +27,7 @@ static int describe(X509 *made, const certificate_order *order, const char *name
     int done = serial && BN_rand(serial, 127, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
                BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(made)) &&
                X509_set_version(made, X509_VERSION_3) && X509_set_pubkey(made, key) &&
-               ASN1_TIME_set(X509_getm_notBefore(made), order->begin) &&
+               ASN1_TIME_set(X509_getm_notBefore(made), 0) &&
                ASN1_TIME_set(X509_getm_notAfter(made), order->end) &&
                X509_NAME_add_entry_by_NID(X509_get_subject_name(made), NID_commonName, MBSTRING_UTF8,
                                           (const uint8_t *)name, -1, -1, 0);

@@ -29,11 +29,11 @@ struct Authority {
     /// The key follows from the instance: it outlasts renewals and restarts without a file, and who joins
     /// anew has another.
     ///
-    /// - Parameter now: seconds since 1970. It holds from a period before, for peers whose clocks are behind.
+    /// - Parameter now: seconds since 1970. It holds from 1970, so that a clock that is ahead does no harm.
     func issue(to holder: PeerCertificate.Holder, at now: Int64) throws(Trouble) -> KeyPair {
         if key.isEmpty { throw Trouble(code: PEER_TLS_BAD_KEY.rawValue) }
         var order = certificate_order()
-        (order.begin, order.end) = (now - Self.period, now + Self.lifetime)
+        order.end = now + Self.lifetime
         let seed = key.derived(for: "matriarch member key 1 \(holder.name) \(holder.instance)")
         return try sign(order, holder.name, seed: seed)
     }

@@ -12,6 +12,8 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
     case otherCertificate(String)
     /// Its certificate does not name the node that it says to be.
     case namesAnother(String)
+    /// The key of its certificate was revoked when the member of this name was removed.
+    case revoked(String)
     case otherCluster(theirs: String, ours: String)
     /// It bears this node's name, but is another machine, or a copy of this one.
     case ownName(String, instance: String)
@@ -40,6 +42,7 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
         case .noCertificate: 11
         case .otherCertificate: 12
         case .namesAnother: 13
+        case .revoked: 14
         }
     }
 
@@ -56,6 +59,8 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
             "its certificate is not good enough: \(why); an authority in tls_ca_file must have signed it"
         case .namesAnother(let name):
             "it says that it is '\(name)', and its certificate names another; it must name its node_name"
+        case .revoked(let name):
+            "the certificate of '\(name)' was revoked when it was removed; it needs one with a new key"
         case .otherCluster(let theirs, let ours):
             "its cluster_name is '\(theirs)', ours is '\(ours)'"
         case .ownName(let name, let instance):
@@ -143,7 +148,8 @@ enum Farewell {
         case .tooManyLinks(let limit): "I have \(limit) incoming links already"
         case .malformed(let what): "you sent \(what)"
         case .namesAnother(let name): "you say that you are '\(name)', and your certificate names another"
-        case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .refusedByPeer:
+        case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .revoked,
+            .refusedByPeer:
             "\(reason)"
         }
     }

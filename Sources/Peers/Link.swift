@@ -25,6 +25,7 @@ enum LinkEnd: Equatable, CustomStringConvertible {
 protocol LinkOwner: AnyObject {
     /// Judges the hello of the other side.
     func judge(_ hello: Hello, on link: Link) -> Verdict
+    func isRevoked(_ peer: PeerIdentity) -> Bool
     func opened(_ link: Link, _ peer: PeerIdentity)
     func received(_ payload: [UInt8], on link: Link, from peer: PeerIdentity)
     /// Called once, just before the socket is closed.
@@ -175,6 +176,7 @@ final class Link {
         switch owner.judge(hello, on: self) {
         case .welcome(var peer):
             peer.keyFingerprint = channel.keyFingerprint
+            if owner.isRevoked(peer) { return refuse(.revoked(peer.name)) }
             decoder.limit = limits.frameBytes
             phase = .open(peer)
             owner.opened(self, peer)

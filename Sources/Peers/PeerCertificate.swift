@@ -70,7 +70,7 @@ public struct PeerCertificate: Sendable {
         let next = try PeerCertificate(source, for: holder, at: now)
         if next.hasOtherAuthorities(than: self) || next.pair.key != pair.key { return next }
         if case .files = source { return next.pair == pair ? nil : next }
-        return now / Authority.period == obtained / Authority.period ? nil : next
+        return now / Authority.period > obtained / Authority.period ? next : nil
     }
 
     /// Whether whom this one accepts may be somebody else than whom that one does.

@@ -69,6 +69,10 @@ extension PeerNetwork: LinkOwner {
         return hello.judged(by: local, expecting: dialers[endpoint]?.expected)
     }
 
+    func isRevoked(_ peer: PeerIdentity) -> Bool {
+        peer.keyFingerprint.map { revokes(peer.name, $0) } ?? false
+    }
+
     func opened(_ link: Link, _ peer: PeerIdentity) {
         clearDeadline(of: link)
         switch link.direction {
@@ -80,6 +84,7 @@ extension PeerNetwork: LinkOwner {
     }
 
     func received(_ payload: [UInt8], on link: Link, from peer: PeerIdentity) {
+        if isRevoked(peer) { return link.end(.dropped) }
         delegate?.received(payload, from: peer, via: link.direction)
     }
 

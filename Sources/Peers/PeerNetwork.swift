@@ -23,6 +23,8 @@ public protocol PeerNetworkDelegate: AnyObject {
 /// loop's thread, and nothing here waits.
 public final class PeerNetwork {
     public weak var delegate: (any PeerNetworkDelegate)?
+    /// Whether a key no longer proves a name; asked at each hello and each frame.
+    public var revokes: (_ name: String, _ keyFingerprint: String) -> Bool = { _, _ in false }
     public let limits: PeerLimits
 
     let loop: EventLoop
@@ -77,12 +79,15 @@ public final class PeerNetwork {
     deinit { readBuffer.deallocate() }
 
     /// From now on links are begun with another proof. Those that are open go on, unless other authorities
-    /// count now: then whoever is there has to prove himself again.
+    /// or another key count now: then both ends have to prove themselves again.
     public func renew(_ proof: Proof) throws {
         tls = try TLSContext(proof: proof)
         let former = self.proof.certificate
         self.proof = proof
-        guard let now = proof.certificate, former.map(now.hasOtherAuthorities) != false else { return }
+        guard let now = proof.certificate else { return }
+        if let former, !now.hasOtherAuthorities(than: former), now.keyFingerprint == former.keyFingerprint {
+            return
+        }
         for link in dialers.values.compactMap(\.link) + guests.values { link.end(.dropped) }
     }
 

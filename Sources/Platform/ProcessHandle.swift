@@ -51,9 +51,24 @@ public final class ProcessHandle {
 extension ProcessTable {
     /// The living children of a process.
     public static func children(of parent: Int32) throws(SystemError) -> [Entry] {
+        try children(of: parent) { _ in true }
+    }
+
+    /// Those of them that work in the same directory, which is far cheaper to ask of every process than its
+    /// parent. By its name: the directory of another may be on a mount that hangs.
+    public static func children(besideTheirParent parent: Int32) throws(SystemError) -> [Entry] {
+        guard let home = link("cwd", of: parent) else { return try children(of: parent) }
+        let found = try children(of: parent) { link("cwd", of: $0) == home }
+        // It may have been renamed meanwhile.
+        return link("cwd", of: parent) == home ? found : try children(of: parent)
+    }
+
+    private static func children(of parent: Int32, among isCandidate: (Int32) -> Bool) throws(SystemError)
+        -> [Entry]
+    {
         var found: [Entry] = []
         for name in try Files.list("/proc") {
-            guard let pid = Int32(name), let entry = entry(pid) else { continue }
+            guard let pid = Int32(name), isCandidate(pid), let entry = entry(pid) else { continue }
             if entry.parent == parent, entry.state != "Z" { found.append(entry) }
         }
         return found

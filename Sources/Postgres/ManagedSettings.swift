@@ -143,6 +143,11 @@ struct ManagedSettings {
         "primary_conninfo", "primary_slot_name",
     ])
 
+    /// Those, and the ones of TLS where replication goes by certificates.
+    func manages(_ key: String) -> Bool {
+        Self.managedKeys.contains(key) || site.replicationTLS?.settings[key] != nil
+    }
+
     /// Writes our file, its line in postgresql.conf, and pg_hba.
     ///
     /// - Returns: whether anything changed.
@@ -191,7 +196,7 @@ struct ManagedSettings {
         guard Files.exists(path) else { return [] }
         var removed: [String] = []
         let kept = try Self.lines(of: path).filter { line in
-            guard let key = Self.key(ofLine: line), Self.managedKeys.contains(key) else { return true }
+            guard let key = Self.key(ofLine: line), manages(key) else { return true }
             removed.append(key)
             return false
         }

@@ -76,7 +76,7 @@ extension OrderRun {
         let rows = try session.query(
             "select distinct name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'",
             until: deadline)
-        let keys = rows.cells.compactMap { $0[0] }.filter(ManagedSettings.managedKeys.contains).sorted()
+        let keys = rows.cells.compactMap { $0[0] }.filter(settings.manages).sorted()
         // Known words only, so that no quoting is needed.
         for key in keys { _ = try session.query("alter system reset \(key)", until: deadline) }
         if !keys.isEmpty { noteRemoved(keys) }

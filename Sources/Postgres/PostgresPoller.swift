@@ -87,6 +87,8 @@ public final class PostgresPoller: Sendable {
 
     private var rest: Duration {
         if isClose.load(ordering: .acquiring) { return Self.close }
+        // Frozen, with all replayed: only an order changes that, and its end hurries again.
+        if latest?.hasReplayedAll == true { return Self.steady }
         return Deadline.isPast(quickUntil.load(ordering: .acquiring)) ? Self.steady : Self.quick
     }
 

@@ -78,8 +78,7 @@ struct Postmaster {
 
     private func children(_ kind: String) throws(SystemError) -> [ProcessTable.Entry] {
         let titles = ["postgres: \(kind)", "postgres: \(site.clusterName): \(kind)"]
-        // They all work where the postmaster does, which is far cheaper to ask of a process than its parent.
-        return try ProcessTable.processes(inDirectory: "/proc/\(entry.pid)/cwd").filter { child in
+        return try ProcessTable.children(besideTheirParent: entry.pid).filter { child in
             let title = ProcessTable.title(of: child.pid)
             return titles.contains { title.hasPrefix($0) }
         }

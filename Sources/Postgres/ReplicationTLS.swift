@@ -23,6 +23,14 @@ public struct ReplicationTLS: Hashable, Sendable {
     /// For the managed settings. A backup that is restored elsewhere finds no such file, and starts.
     var includeLine: String { "include_if_exists \(Self.quoted(settingsFile))\n" }
 
+    /// For Postgres. With a list of revoked ones it would refuse every authority that has none.
+    var settings: [String: String] {
+        [
+            "ssl": "on", "ssl_cert_file": memberFile, "ssl_key_file": memberFile,
+            "ssl_ca_file": authoritiesFile, "ssl_crl_file": "", "ssl_crl_dir": "",
+        ]
+    }
+
     /// For libpq.
     var parameters: [String: String] {
         let own = ["sslcert": memberFile, "sslkey": memberFile]
@@ -39,17 +47,10 @@ public struct ReplicationTLS: Hashable, Sendable {
 
     /// Lays the files out, both of PEM form, and tells a Postgres that runs. Open connections go on.
     public func install(member: [UInt8], authorities: [UInt8], at site: PostgresSite) throws {
-        try Files.replaceDurably(authoritiesFile, authorities)
+        try Files.replaceDurably(authoritiesFile, authorities, mode: 0o644)
         try Files.replaceDurably(memberFile, member)
-        try Files.replaceIfDifferent(
-            settingsFile,
-            """
-            ssl = on
-            ssl_cert_file = \(Self.quoted(memberFile))
-            ssl_key_file = \(Self.quoted(memberFile))
-            ssl_ca_file = \(Self.quoted(authoritiesFile))
-
-            """)
+        let lines = settings.map { "\($0) = \(Self.quoted($1))\n" }.sorted()
+        try Files.replaceIfDifferent(settingsFile, lines.joined())
         try Postmaster.find(site)?.signal(SIGHUP)
     }
 

@@ -59,7 +59,7 @@ extension PostgresSite {
     }
 
     private func objection(to setting: PostgresSetting) -> String? {
-        if ManagedSettings.managedKeys.contains(setting.name) || Self.placement.contains(setting.name) {
+        if ManagedSettings(site: self).manages(setting.name) || Self.placement.contains(setting.name) {
             return "matriarchd sets it itself, as failover depends on it"
         }
         if setting.name == "db_user_namespace" {

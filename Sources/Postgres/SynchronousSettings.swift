@@ -13,13 +13,14 @@ enum SynchronousSettings {
     ///
     /// A session that was there before says what it has loaded itself, which is the newest.
     static let hasDrifted = """
+        with files as (select * from pg_file_settings)
         select current_setting('synchronous_standby_names') is distinct from own.rule
                or (own.has_level and not pg_is_in_recovery() and \(isUnsafe("level.value")))
         from (select max(setting) filter (where name = 'synchronous_standby_names') as rule,
                      bool_or(name = 'synchronous_commit') as has_level
-              from pg_file_settings where sourcefile like '%/\(ManagedSettings.fileName)') own
+              from files where sourcefile like '%/\(ManagedSettings.fileName)') own
              left join lateral
-                 (select setting as value from pg_file_settings where name = 'synchronous_commit'
+                 (select setting as value from files where name = 'synchronous_commit'
                   order by seqno desc limit 1) level on true
         """
 

@@ -32,6 +32,7 @@ extension Node {
         drive(.propose(next))
         var lines = votersText(document, next)
         lines.append("drop its slot on \(me), end its replication, refuse it from now on")
+        if next.revokedKeys != document.revokedKeys { lines.append("revoke the key of its certificate") }
         return CommandAnswer(verdict: .accepted, lines: lines, target: member)
     }
 

@@ -30,27 +30,10 @@ extension ClusterDocument {
         return next
     }
 
-    func isRevoked(_ fingerprint: String, of id: MemberID) -> Bool {
+    /// Whether nothing that comes under this name with this key may be heard.
+    public func isRevoked(_ fingerprint: String, of id: MemberID) -> Bool {
         revokedKeys.contains { key in
             key.member == id && key.fingerprint == fingerprint && instance(of: id) != key.instance
         }
-    }
-}
-
-extension Node {
-    /// All that is said to a sender whose certificate has this key, if that is revoked; nothing that it says
-    /// may be fed in then. Nil when it is not.
-    public func rebuff(of sender: Sender, holding fingerprint: String) -> Envelope? {
-        guard let entry = raft.hard.committed, entry.document.isRevoked(fingerprint, of: sender.member) else {
-            return nil
-        }
-        // Who was away when it was removed must still learn to stop its Postgres.
-        if entry.document.isFormer(sender) {
-            let offer = Message.offer(term: entry.version.term, entry, committed: entry.version)
-            return Envelope(cluster: clusterID, body: .consensus(offer))
-        }
-        let why = "its certificate was revoked when it was removed: it needs one with a new key"
-        let answer = JoinAnswer(refusal: why, leaderAddress: nil, leaderPeerPort: nil)
-        return Envelope(cluster: clusterID, body: .joinAnswer(answer))
     }
 }

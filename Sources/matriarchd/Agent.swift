@@ -40,8 +40,8 @@ final class Agent {
     private var nextRequest: RequestID = 1
     /// A heartbeat is the same for all: it is put into bytes once.
     private var lastSent: (envelope: Envelope, frame: [UInt8])?
-    /// Peers whose messages are passed over, and when people were told.
-    private var complaints: [String: Instant] = [:]
+    /// Peers whose messages can't be read, and when people were told.
+    private var misunderstood: [String: Instant] = [:]
     private(set) var exitCode: Int32?
     var onExit: (() -> Void)?
     var onStartOver: (() -> Void)?
@@ -77,6 +77,7 @@ final class Agent {
         settingsDesk.agent = self
         proxyLink?.onQuestion = { [unowned primaryDesk] in primaryDesk.ask($0, $1) }
         network.delegate = self
+        network.revokes = { [unowned self] in node.document?.isRevoked($1, of: MemberID($0)) ?? false }
         certificates?.onRenewal = { [unowned self] in try renew($0) }
         certificates?.onWord = { [unowned self] in tell("certificate", $0, $1) }
         publisher.show(journal.newest)
@@ -302,17 +303,17 @@ final class Agent {
 
 extension Agent: PeerNetworkDelegate {
     func received(_ frame: [UInt8], from peer: PeerIdentity, via: Via) {
-        let envelope: Envelope
+        var envelope: Envelope
         do { envelope = try EnvelopeCodec.decode(frame) } catch {
             return tellMisunderstood(peer, error)
         }
         let sender = Sender(member: MemberID(peer.name), instance: peer.instance, nonce: peer.nonce)
         var channel: Channel?
         if case .incoming(let connection) = via { channel = connection.number }
-        if let rebuff = peer.keyFingerprint.flatMap({ node.rebuff(of: sender, holding: $0) }) {
-            if let channel { send(rebuff, to: .channel(channel)) }
-            guard isComplaintDue(about: peer) else { return }
-            return tell("peer-refused", .warning, "\(peer.name) is not heard: its certificate is revoked")
+        // What is to be revoked one day is the key that was shown, whichever it claims.
+        if case .join(var request) = envelope.body, let shown = peer.keyFingerprint {
+            request.member.keyFingerprint = shown
+            envelope.body = .join(request)
         }
         switch envelope.body {
         case .question(let id, let text): questions.answer(id, text, from: sender, on: channel)
@@ -334,16 +335,11 @@ extension Agent: PeerNetworkDelegate {
     }
 
     /// Agents say the same many times a second: once in a while for each peer is enough.
-    private func isComplaintDue(about peer: PeerIdentity) -> Bool {
-        let now = Agent.now()
-        if let last = complaints[peer.name], now - last < Agent.complaintInterval { return false }
-        if complaints.count >= network.limits.guests { complaints = [:] }
-        complaints[peer.name] = now
-        return true
-    }
-
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
-        guard isComplaintDue(about: peer) else { return }
+        let now = Agent.now()
+        if let last = misunderstood[peer.name], now - last < Agent.complaintInterval { return }
+        if misunderstood.count >= network.limits.guests { misunderstood = [:] }
+        misunderstood[peer.name] = now
         tell(
             "not-understood", .alarm,
             "\(peer.name), whose matriarchd is \(peer.agentVersion), sent \(error); matriarchd is "

@@ -66,6 +66,7 @@ extension Examiner {
         case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .namesAnother:
             "give both nodes the same cluster_secret_file, or certificates of one authority, and restart "
                 + "matriarchd"
+        case .revoked: "stop matriarchd there, or give it a certificate with a new key and let it join anew"
         case .otherCluster, .ownName, .otherName, .otherVersions, .malformed, .tooManyLinks, .refusedByPeer:
             "mend that on the one or the other node and restart matriarchd, or point peers elsewhere"
         }

@@ -12,6 +12,7 @@ extension RealPostgres.CertificateTests {
             let old = try herd.primary()
             let standby = herd.others(than: old)[0]
             #expect(try knock(at: old, showing: nil).contains("no password supplied"))
+            try Session(old.database, within: .seconds(10)).run("alter system set ssl = off")
             for use in ["offer", "require"] {
                 for node in herd.nodes {
                     try node.configure(["replication_certificates": use])
@@ -65,7 +66,7 @@ extension RealPostgres.CertificateTests {
             }
             try comeAsNew(["tls_ca_key_file": nil, "tls_certificate_file": stolen, "tls_key_file": stolen])
             try herd.until("the agents turn it away", within: Arena.patience) {
-                gone.log().contains("its certificate was revoked") && primary.log().contains("is revoked")
+                [gone, primary].allSatisfy { $0.log().contains("was revoked when it was removed") }
             }
             #expect(try primary.view().member(gone.name) == nil)
             try comeAsNew([

@@ -46,6 +46,18 @@ import Testing
         #expect(one.network.reachable.first?.keyFingerprint == (try #require(second.keyFingerprint)))
     }
 
+    @Test func `a link that is open is heard no more once its key is revoked`() throws {
+        let (stage, shown) = (try Stage(), try issue("pg2", by: secret))
+        let one = try Station(stage, "pg1", certificate: try issue("pg1", by: secret))
+        let two = try Station(stage, "pg2", certificate: shown)
+        two.network.setPeers([one.target(name: "pg1")])
+        stage.runUntil("they are linked") { two.reaches("pg1") && !one.network.visitors.isEmpty }
+        one.network.revokes = { $0 == "pg2" && $1 == shown.keyFingerprint }
+        two.network.send([7], to: .name("pg1"))
+        stage.runUntil("the link has ended") { one.network.visitors.isEmpty }
+        #expect(one.requests(from: "pg2").isEmpty)
+    }
+
     @Test func `that of another secret is refused`() throws {
         let other = try issue("pg2", by: .secret(ClusterSecret(bytes: SecureRandom.bytes(32))))
         try Files.replaceDurably(room.file("trusted"), try issue("pg1", by: secret).authorities)
@@ -66,8 +78,10 @@ import Testing
         #expect(try new.successor(at: now) == nil)
     }
 
-    @Test func `one that was issued while the clock was ahead is replaced`() throws {
-        #expect(try issue("pg1", by: secret, daysAgo: -10).successor(at: now) != nil)
+    @Test func `a clock that jumps brings no certificate that others would refuse`() throws {
+        // Each is judged by the true clock when it is made.
+        let early = try issue("pg1", by: secret, daysAgo: -400)
+        #expect(try early.successor(at: now) == nil)
     }
 
     @Test func `each member has a key of its own, and another when it joins anew`() throws {

@@ -8,6 +8,7 @@ import Testing
     static let places = [
         "Sources/Platform/Clocks.swift": "reads it",
         "Sources/Platform/Log.swift": "the date before a line of the log",
+        "Sources/matriarchd/Configuration+Proof.swift": "the end of a certificate that is issued",
         "Sources/Control/AnswerLines.swift": "the date of an event",
         "Sources/Postgres/DivergedWAL.swift": "the date in a note for people",
         "Sources/matriarchd/Configuration+Node.swift": "the date of joining, in `status`",

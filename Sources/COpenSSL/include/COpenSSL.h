@@ -106,7 +106,7 @@ int psk_hkdf(const uint8_t *secret, size_t secret_bytes, const char *purpose, ui
 int64_t pem_certificate_end(const void *text, size_t bytes);
 
 typedef struct {
-    int64_t begin, end;  // seconds since 1970
+    int64_t end;         // seconds since 1970, when it begins
     int is_authority;    // signs itself; else it is for clients and servers, and signed by:
     peer_tls_text authorities, authority_key;
 } certificate_order;
