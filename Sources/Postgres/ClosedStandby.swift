@@ -26,7 +26,7 @@ struct ClosedStandby {
         try Files.replaceDurably(marker, Array("\(end.timeline) \(end.lsn)\n".utf8))
     }
 
-    func forget() throws(SystemError) { try Files.removeDurably(marker) }
+    func forget() throws(SystemError) { if Files.exists(marker) { try Files.removeDurably(marker) } }
 
     /// Of a standby that was stopped: where its log ends.
     ///

@@ -5,6 +5,8 @@ internal import Supervision
 ///
 /// Postgres always connects upstream by the name of a libpq service, and libpq reads the service's file anew
 /// at each connect. Without the file no walreceiver can connect, whatever the startup process still believes.
+///
+/// Closing is flushed. Opening is not: clients wait for it, and where it is lost the gate is closed.
 struct Gate {
     static let service = "matriarch_upstream"
 
@@ -47,10 +49,13 @@ struct Gate {
         }
         // From now on the log may grow.
         try ClosedStandby(site: site).forget()
-        try Files.replaceDurably(serviceFile, Array((lines.joined(separator: "\n") + "\n").utf8))
+        try Files.replace(serviceFile, lines.joined(separator: "\n") + "\n")
         // The database is for Postgres 17, whose own copying of slots asks for one here.
         try write(conninfo: "service=\(Self.service) dbname=postgres", slot: upstream.slot)
     }
+
+    /// The settings always fill so much, and are changed in place: a power cut leaves the old or the new.
+    private static let sectorBytes = 512
 
     private func write(conninfo: String, slot: String) throws(SystemError) {
         let text = """
@@ -59,6 +64,12 @@ struct Gate {
             primary_slot_name = '\(slot)'
 
             """
-        try Files.replaceIfDifferent(settingsFile, text)
+        let bytes =
+            Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: Self.sectorBytes - text.utf8.count)
+        let old = try? Files.readAll(settingsFile, limit: Self.sectorBytes)
+        if old?.count != bytes.count { return try Files.replaceDurably(settingsFile, bytes) }
+        if old == bytes { return }
+        if conninfo.isEmpty { return try Files.overwrite(settingsFile, at: 0, with: bytes) }
+        try Files.overwrite(settingsFile, bytes)
     }
 }

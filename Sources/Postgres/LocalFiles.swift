@@ -12,6 +12,14 @@ extension Files {
         return true
     }
 
+    /// Replaces a small file in one step for all who read it in this boot; not flushed.
+    static func replace(_ path: String, _ text: String) throws(SystemError) {
+        let temporary = path + ".new"
+        if exists(temporary) { try system("unlink", temporary) { unlink(temporary) } }
+        try overwrite(temporary, Array(text.utf8))
+        try system("rename", "\(temporary) to \(path)") { rename(temporary, path) }
+    }
+
     /// Some bytes in the middle of a file; fewer where it ends before.
     static func read(_ path: String, at offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }

@@ -80,7 +80,7 @@ struct ProxyBench {
                 name: "a connection for each, 8 clients", isRate: true, rounds: rounds,
                 measure: rate(["-S", "-C"], 8), unit: "/s"),
             Load(
-                name: "COPY of 1 GB", isRate: true, rounds: 2 * runs + 1, measure: copy, unit: " MB/s"),
+                name: "COPY of 1 GB", isRate: true, rounds: rounds, measure: copy, unit: " MB/s"),
         ]
     }
 
