@@ -76,8 +76,9 @@ jepsen: build        ## the faults and the workload of Patroni's Jepsen suite, o
 fuzz:                ## what outsiders can say, given to what reads it; SECONDS=600 for each, READERS='peer client'
 	@scripts/fuzz $(or $(SECONDS),600) $(READERS)
 
+# XCTest has no tests here, and leaks.
 sanitize: deps       ## all suites without a herd, under the address sanitizer and then the thread sanitizer
-	for kind in address thread; do MATRIARCH_SANITIZE=1 swift test --scratch-path .build/$$kind --sanitize $$kind \
+	for kind in address thread; do MATRIARCH_SANITIZE=1 swift test --disable-xctest --scratch-path .build/$$kind --sanitize $$kind \
 		--skip ClusterTests --skip CommandTests --skip PackageTests --skip SimulatorTests || exit 1; done
 
 previous:            ## the programs of an earlier commit (BASE=HEAD~20), for tests of two versions together

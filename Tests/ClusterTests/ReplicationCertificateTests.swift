@@ -30,6 +30,7 @@ extension RealPostgres.CertificateTests {
             try herd.until(.primary(isNot: old.name), seenBy: herd.others(than: old), within: Arena.patience)
             try old.heal()
             try untilAllStreamByCertificate(herd)
+            #expect(old.log().contains("event=rewind") && !old.log().contains("rewind failed"))
             try trial.expectNothingLost()
         }
     }

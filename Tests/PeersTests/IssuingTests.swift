@@ -43,7 +43,8 @@ import Testing
         let two = try Station(stage, "pg2", certificate: second)
         one.network.setPeers([two.target(name: "pg2")])
         stage.runUntil("they are linked") { one.reaches("pg2") }
-        #expect(one.network.reachable.first?.keyFingerprint == (try #require(second.keyFingerprint)))
+        let key: String = try #require(second.keyFingerprint)
+        #expect(one.network.reachable.first?.keyFingerprint == key)
     }
 
     @Test func `a link that is open is heard no more once its key is revoked`() throws {

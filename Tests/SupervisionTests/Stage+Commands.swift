@@ -288,7 +288,7 @@ extension Stage {
             entry = Entry(version: version, document: changed)
         }
         let word = LeaderWord(
-            from: from, term: term(command), opened: command.has("opened"),
+            from: from, term: term(command), opened: command.has("opened"), isOpening: command.has("opening"),
             position: try command["at"].map(words.position),
             lacksCheckpoint: command.has("no-checkpoint"), copiers: words.names("copiers"),
             slots: try words.slots(), slotLoader: command["loader"].map { MemberID($0) }, repeatAt: now)

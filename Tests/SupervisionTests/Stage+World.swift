@@ -7,6 +7,8 @@ struct LeaderWord {
     var from: MemberID
     var term: Term
     var opened: Bool
+    /// It is promoted, and its clients wait for copies still.
+    var isOpening = false
     var position: Position?
     /// The primary has not made a checkpoint on its timeline yet.
     var lacksCheckpoint = false
@@ -122,7 +124,7 @@ extension Stage {
 
     func beacon(_ word: LeaderWord, _ newer: ClusterDocument?, final: Position?) -> Beacon {
         var beacon = Beacon(term: word.term, sequence: sequence)
-        if word.opened { beacon.primary = (newer ?? node?.document)?.primary }
+        if word.opened || word.isOpening { beacon.primary = (newer ?? node?.document)?.primary }
         beacon.opened = word.opened
         beacon.checkpointTimeline = word.lacksCheckpoint ? nil : beacon.primary?.timeline
         beacon.position = word.position
