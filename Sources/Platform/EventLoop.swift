@@ -179,6 +179,14 @@ public final class EventLoop: @unchecked Sendable {
         }
     }
 
+    /// For a loop that will not run again: timers and posted work hold their owners, which hold the loop.
+    public func dropWhatWaits() {
+        assertOnLoop()
+        // Released last: an owner that ends may still cancel or post.
+        let dropped = (timers, mailbox.withLock { exchange(&$0.work, with: []) })
+        withExtendedLifetime(dropped) { timers = TimerHeap() }
+    }
+
     private var isStopped: Bool { mailbox.withLock { $0.stopped } }
 
     private func dispatch(_ event: epoll_event) {

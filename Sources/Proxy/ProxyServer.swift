@@ -124,6 +124,8 @@ public final class ProxyServer {
         control?.stop()
         for relay in relays { relay.stop() }
         for (_, thread) in doors.values.flatMap(\.relays) { thread.join() }
+        for relay in relays { relay.loop.dropWhatWaits() }
+        desk.relays = []
         doors = [:]
     }
 

@@ -97,6 +97,7 @@ import Testing
             heard.withLock { $0.append(message) }
         }
         service.isStopping = true
+        defer { loop.dropWhatWaits() }
         service.keepWatchdogFed(loop)
         turn(until: "it is asked") {
             heard.withLock { $0.contains { $0.contains("EXTEND_TIMEOUT_USEC=") } }

@@ -21,6 +21,7 @@ import Testing
 
     @Test func aHookThatComesByAReloadIsToldTheRoleOnce() throws {
         let caller = try Caller()
+        defer { caller.loop.dropWhatWaits() }
         var without = caller.configuration()
         without.hookCommand = nil
         for configuration in [without, caller.configuration(), caller.configuration()] {

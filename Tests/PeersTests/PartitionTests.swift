@@ -17,9 +17,8 @@ import Testing
         two.network.setPeers([one.target(name: "pg1")])
         stage.runUntil("both are linked") { one.reaches("pg2") && two.reaches("pg1") }
 
-        var beats = 0
+        defer { stage.loop.dropWhatWaits() }
         func beat() {
-            beats += 1
             for station in [one, two] { station.network.sendToAll([1], coalescing: CoalescingKey(1)) }
             stage.loop.at(BootClock.now() + 100_000_000, beat)
         }

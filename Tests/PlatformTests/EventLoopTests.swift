@@ -168,6 +168,7 @@ struct EventLoopTests {
         }
         loop.run()
         worker.stop()
+        loop.dropWhatWaits()
         #expect(answers == [nil, 2])
     }
 

@@ -43,6 +43,7 @@ final class RunningProxy {
         loop.stop()
         thread.join()
         server.stop()
+        loop.dropWhatWaits()
     }
 
     func connect() throws -> Wire { try Wire.connect(port: port) }

@@ -172,7 +172,10 @@ final class Play {
         let configuration = configuration(of: server, asPrimary: asPrimary)
         if asPrimary {
             try server.arm()
-            return word(server.carryOut(.startPrimary(configuration)))
+            let result = server.carryOut(.startPrimary(configuration))
+            // The order does not wait for a recovery that takes long.
+            try stage.wait(for: "it has recovered") { server.report.state != .starting }
+            return word(result)
         }
         let result = server.carryOut(.startStandby(configuration))
         try stage.wait(for: "its log is replayed") { server.report.settled != nil }
