@@ -27,6 +27,7 @@ public final class Nemesis {
     private let history: History
     private let strikes: [Strike]
     private var refusals = 0
+    private var lastStrike = "no strike"
     private var complaints: [String] = []
     private var firstGauges: [Gauge] = []
     private let loads: [any Load]
@@ -61,10 +62,22 @@ public final class Nemesis {
             complaints.append("\(error)")
         }
         for complaint in complaints { say("WRONG: \(complaint)") }
-        if !complaints.isEmpty { say("logs of the nodes: \(try scene.herd.keepLogs())") }
+        if let first = complaints.first { try sumUp(first) }
         try history.finish()
         try scene.herd.destroy()
         return complaints
+    }
+
+    /// Last and short: of a run on another machine often no more than the end is kept.
+    private func sumUp(_ complaint: String) throws {
+        say("logs of the nodes: \(try scene.herd.keepLogs())")
+        for node in scene.herd.nodes {
+            let own = (try? node.view())?.member(node.name)
+            say("\(node.name): " + (own.map { "\($0.role), \($0.reason ?? $0.state)" } ?? "no answer"))
+            let events = node.log().split(whereSeparator: \.isNewline).filter { $0.contains(" event=") }
+            for line in events.suffix(3) { say("  \(line.prefix(200))") }
+        }
+        say("WRONG after \(lastStrike): \(complaint.prefix { !$0.isNewline })")
     }
 
     private func begin() throws {
@@ -131,6 +144,7 @@ public final class Nemesis {
         guard let strike = strikes.randomElement(using: &scene.random) else { throw LabError("no strikes") }
         let at = Duration.microseconds(history.now)
         history.note(strike: strike.name)
+        lastStrike = strike.name
         do {
             let text = try strike.act(scene)
             if text.contains("refused") { refusals += 1 }
