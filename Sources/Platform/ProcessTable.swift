@@ -49,7 +49,7 @@ public enum ProcessTable {
     /// "pid (command) state ppid …", taken apart as bytes: all of a machine are read while clients wait.
     private struct StatusLine {
         /// Numbered as in proc_pid_stat(5).
-        enum Field: Int { case state = 3, parent = 4, userTicks = 14, kernelTicks = 15, startTime = 22 }
+        enum Field: Int { case state = 3, parent = 4, startTime = 22 }
 
         let command: String
         private let fields: [ArraySlice<UInt8>]
@@ -69,25 +69,6 @@ public enum ProcessTable {
             let index = field.rawValue - Field.state.rawValue
             return index < fields.count ? String(decoding: fields[index], as: UTF8.self) : ""
         }
-    }
-
-    /// What a process has done since it began.
-    public struct Work: Equatable, Sendable {
-        /// Processor time, in clock ticks.
-        public let ticks: UInt64
-        /// From disks, not from the kernel's cache.
-        public let bytesRead: UInt64
-    }
-
-    /// Nil when there is none of that number, or it is another user's.
-    public static func work(of pid: Int32) -> Work? {
-        guard let status = StatusLine(pid), let user = UInt64(status[.userTicks]),
-            let kernel = UInt64(status[.kernelTicks]),
-            let io = try? Files.readText("/proc/\(pid)/io", limit: 4096),
-            let line = io.split(separator: "\n").first(where: { $0.hasPrefix("read_bytes: ") }),
-            let read = UInt64(line.dropFirst("read_bytes: ".count))
-        else { return nil }
-        return Work(ticks: user + kernel, bytesRead: read)
     }
 
     /// The file that a process runs, and whether another has taken its place on the disk since; nil when it

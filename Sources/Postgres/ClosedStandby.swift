@@ -83,36 +83,3 @@ extension WALDirectory {
         return address.reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) } == page.bytes
     }
 }
-
-/// Notices a startup process that does nothing: it has replayed all that there is.
-struct ReplayWatch {
-    private var seen: (work: ProcessTable.Work, process: ProcessTable.Entry.Name, since: Int64)?
-    /// Longer than any step of a replay that neither computes nor reads.
-    private static let patience: Int64 = 5_000_000_000
-    /// What its looks for more cost, in clock ticks.
-    private static let idleTicks: UInt64 = 3
-
-    mutating func isIdle(_ postmaster: Postmaster) -> Bool {
-        // Before it replays it flushes the whole directory: that reads nothing either, but waits for the
-        // disk.
-        guard let process = try? postmaster.startup(), process.state == "S",
-            Self.isReplaying(process.pid), let work = ProcessTable.work(of: process.pid)
-        else {
-            seen = nil
-            return false
-        }
-        if let seen, seen.process == process.name, work.bytesRead == seen.work.bytesRead,
-            work.ticks <= seen.work.ticks + Self.idleTicks
-        {
-            return BootClock.now() - seen.since >= Self.patience
-        }
-        seen = (work, process.name, BootClock.now())
-        return false
-    }
-
-    /// At the end of the log its title names the segment that it reads, or the one that it needs.
-    private static func isReplaying(_ startup: Int32) -> Bool {
-        let title = ProcessTable.title(of: startup)
-        return title.contains("recovering") || title.contains("waiting for")
-    }
-}

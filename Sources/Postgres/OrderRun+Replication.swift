@@ -83,6 +83,9 @@ extension OrderRun {
         }
     }
 
+    /// For Postgres to read the longest piece of a record, a gigabyte, several times.
+    private static let piecePatience = Duration.seconds(15)
+
     /// Gives replay a moment to come to its end while the gate is closed.
     ///
     /// Only the process that replays starts a walreceiver: a query in its way would keep the new upstream out
@@ -90,9 +93,13 @@ extension OrderRun {
     private func awaitReplay() throws -> PostgresReport? {
         var report = survey.look()
         var nextSweep = BootClock.now()
-        // It may just be looking for more.
-        let limit = Deadline.after(.seconds(1))
-        while report?.gate == .closed, report?.hasReplayedAll != true, !Deadline.isPast(limit) {
+        let (brief, long) = (Deadline.after(.seconds(1)), Deadline.after(Self.piecePatience))
+        let first = report?.replayed
+        while report?.gate == .closed, report?.hasReplayedAll != true {
+            // With a backlog it gets further, and one that is kept behind on purpose says so.
+            let mayReadAPiece = first != nil && report?.replayed == first && report?.unpromotable == nil
+            if Deadline.isPast(mayReadAPiece ? long : brief) { break }
+            try cancellation.check("waiting for replay")
             try clearReplay(report, &nextSweep)
             Deadline.pause(.milliseconds(20))
             report = survey.look()

@@ -110,8 +110,9 @@ final class Survey {
         if facts.isRecovering {
             report.gate = gate
             report.isReplayHeldUp = replay == .heldUp
-            report.hasReplayedAll = replay == .exhausted
-            try describeStandby(facts, &report, hasReplayedAll: replay == .exhausted)
+            report.hasReplayedAll =
+                replay == .exhausted || (replay == .underWay && goesInCircles(postmaster, facts))
+            try describeStandby(facts, &report)
         } else {
             report.position = facts.written
             report.checkpointTimeline = facts.checkpointTimeline
@@ -123,8 +124,11 @@ final class Survey {
         return report
     }
 
-    private func describeStandby(_ facts: Facts, _ report: inout PostgresReport, hasReplayedAll: Bool) throws
-    {
+    private func goesInCircles(_ postmaster: Postmaster, _ facts: Facts) -> Bool {
+        replayWatch.look(at: postmaster, places: [facts.received, facts.replayed])?.goesInCircles == true
+    }
+
+    private func describeStandby(_ facts: Facts, _ report: inout PostgresReport) throws {
         report.replayed = facts.replayed
         report.streaming = facts.receiver?.status == "streaming"
         if report.streaming, let receiver = facts.receiver {
@@ -142,9 +146,9 @@ final class Survey {
         report.position = position
         // Without anything received in this postmaster's life there may be local WAL that is not replayed
         // yet, unless the startup process waits for more to come.
-        guard report.gate == .closed, facts.received != nil || hasReplayedAll else { return }
+        guard report.gate == .closed, facts.received != nil || report.hasReplayedAll else { return }
         report.settled = position
-        guard hasReplayedAll, let whole = facts.replayed else { return }
+        guard report.hasReplayedAll, let whole = facts.replayed else { return }
         let lastWhole = Position(timeline: timeline, lsn: whole)
         report.begunRecordEnd = BegunRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
     }
@@ -243,7 +247,7 @@ final class Survey {
             (report.settled, report.position, report.replayed) = (end, end, end.lsn)
             report.hasReplayedAll = true
         } else {
-            report.awaitsLog = replayWatch.isIdle(postmaster)
+            report.awaitsLog = replayWatch.look(at: postmaster)?.seemsFinal == true
         }
         return report
     }

@@ -38,27 +38,66 @@ extension RealPostgres {
                 let primary = try herd.primary()
                 let others = herd.others(than: primary)
                 let marked = try others.map(Marked.init)
-                let door = primary.database
-                // Ends with the machine; each record has 200 MB.
-                let writing = try Thread.start(name: "long-records") {
-                    let long = "select count(pg_logical_emit_message(false, 'long', repeat('x', 200000000)))"
-                    _ = try? Session(door, within: .seconds(10))
-                        .run(long + " from generate_series(1, 50)", within: Arena.patience)
-                }
-                let lag = "select pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() > 1000000"
-                try herd.until("both have a part of it", within: Arena.patience) {
-                    try others.allSatisfy { other in
-                        try Session(other.database, within: .seconds(10)).value(lag) == "t"
-                    }
-                }
-                try primary.losePower()
-                writing.join()
+                try amidLongRecord(herd) { try primary.losePower() }
                 try herd.until(.primary(isNot: primary.name), seenBy: others, within: Arena.patience)
                 try primary.returnPower()
                 try herd.until(herd.isSettled, within: Arena.patience)
                 for copy in marked { #expect(copy.isSameCopy) }
                 try trial.expectNothingLost()
             }
+        }
+
+        @Test("A standby crashes too, amid a batch: it lets nobody in and has a piece, and the two go on")
+        func brokenRecordOnClosedStandby() throws {
+            try Arena.trial { herd, trial in
+                let primary = try herd.primary()
+                let others = herd.others(than: primary)
+                let batch = try Session(primary.database, within: .seconds(10))
+                try batch.run("create table batch (n int)")
+                let parts = (1...80).map { "savepoint s\($0); insert into batch values (\($0))" }
+                try batch.run("begin; " + parts.joined(separator: "; "))
+                let session = try Session(primary.database, within: .seconds(10))
+                try session.run("checkpoint", within: Arena.patience)
+                let redo = "select redo_lsn from pg_control_checkpoint()"
+                let standby = try Session(others[0].database, within: .seconds(10))
+                try herd.until("its next start begins amid the batch", within: Arena.patience) {
+                    try standby.run("checkpoint", within: Arena.patience)
+                    return try standby.value(redo) == session.value(redo)
+                }
+                try amidLongRecord(herd) {
+                    // Stopped first: the others must not have frozen when this one crashes.
+                    primary.signalEverything(SIGSTOP)
+                    try others[0].kill(.postmaster)
+                    try primary.losePower()
+                }
+                withExtendedLifetime(batch) {}
+                try herd.until(.primary(isNot: primary.name), seenBy: others, within: Arena.patience)
+                #expect(others[0].log().contains("Postgres lets nobody in before it has received more"))
+                try primary.returnPower()
+                try herd.until(herd.isSettled, within: Arena.patience)
+                try trial.expectNothingLost()
+            }
+        }
+
+        /// - Parameter strike: ends the primary, once both standbys have a piece of a record of 200 MB.
+        private func amidLongRecord(_ herd: Herd, strike: () throws -> Void) throws {
+            let primary = try herd.primary()
+            let door = primary.database
+            let standbys = try herd.others(than: primary).map {
+                try Session($0.database, within: .seconds(10))
+            }
+            let writing = try Thread.start(name: "long-records") {
+                let long = "select count(pg_logical_emit_message(false, 'long', repeat('x', 200000000)))"
+                _ = try? Session(door, within: .seconds(10))
+                    .run(long + " from generate_series(1, 50)", within: Arena.patience)
+            }
+            // With more the rest may be there before the strike.
+            let lag = "select pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() between 2e7 and 1.2e8"
+            try herd.until("both have a part of it", within: Arena.patience) {
+                try standbys.allSatisfy { try $0.value(lag, within: Arena.patience) == "t" }
+            }
+            try strike()
+            writing.join()
         }
 
         // row 71

@@ -9,7 +9,9 @@ import Testing
 
 @Suite(.serialized) struct ClosedStandbyTests {
     /// `b` becomes a copy of `a` and is started anew in the middle of a batch with many savepoints.
-    private static func close(_ b: Instance, of a: Instance) throws -> (batch: Session, end: LSN) {
+    private static func close(_ b: Instance, of a: Instance, withPiece: Bool = false) throws -> (
+        batch: Session, end: LSN
+    ) {
         try a.found()
         try b.join(a)
         try a.sql("create table t (n int)")
@@ -26,6 +28,7 @@ import Testing
         try b.sql("checkpoint")
         let end = try a.position
         try b.perform(.stop(bound: .seconds(20)))
+        if withPiece { try b.takePiece(after: end, from: a) }
         try makeFilesInAdvance(b.site)
         try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 1)))
         let survey = Survey(b.site)
@@ -36,6 +39,22 @@ import Testing
         }
         try b.perform(.freeze)
         return (batch, end)
+    }
+
+    /// Found by the nemesis: Postgres reads the piece again ten times a second, and so never seemed idle.
+    @Test(.requiresPostgres) func oneWhoseLogEndsWithAPieceOfALargeRecordTellsItToo() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                let (batch, end) = try ClosedStandbyTests.close(b, of: a, withPiece: true)
+                let settled = try b.awaitSettled().lsn
+                #expect(settled >= end && end.behind(settled) < 1 << 20)
+                try b.perform(.follow(b.upstream(a, timeline: 1)))
+                _ = try batch.query("commit", until: Deadline.after(.seconds(5)))
+                try a.sql("checkpoint")
+                _ = try waitFor("it lets people in") { try? b.sql("select count(*) from t") }
+            }
+        }
     }
 
     /// Empty, as Postgres makes them for the log to come: so many that some program meets one of them first.
