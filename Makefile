@@ -95,7 +95,7 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 bench: build         ## time without writes for each kind of loss, beside the raw floor; memory and CPU when idle
 	$(BIN)/matriarch-lab bench
 
-compare: build       ## the same faults for Matriarch, Patroni and repmgr on this machine, as root; half an hour
+compare: build       ## the same faults for Matriarch, Patroni and repmgr on this machine, as root; an hour
 	@scripts/dependencies rivals
 	$(BIN)/matriarch-lab compare
 

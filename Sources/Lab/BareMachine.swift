@@ -20,6 +20,9 @@ public final class BareMachine: Sendable {
     private struct Service {
         var words: [String]
         var process: ChildProcess?
+
+        /// Until then a killed program passes for alive with whoever reads its pid file.
+        func reap() { _ = process?.wait() }
     }
 
     fileprivate init(
@@ -92,7 +95,10 @@ public final class BareMachine: Sendable {
 
     /// SIGKILL to the service that runs this program, and nothing else: nobody starts it again.
     public func killService(_ program: String) throws {
-        try withService(program) { try $0.process?.signal(SIGKILL) }
+        try withService(program) { service in
+            try service.process?.signal(SIGKILL)
+            service.reap()
+        }
     }
 
     public func startService(_ program: String) throws {
@@ -120,6 +126,7 @@ public final class BareMachine: Sendable {
     public func losePower() throws {
         try network.cut(port, .powerless)
         try Processes.killAll(marks)
+        services.withLock { $0.forEach { $0.reap() } }
     }
 
     public func returnPower() throws {

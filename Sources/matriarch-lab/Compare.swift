@@ -32,7 +32,7 @@ struct Compare {
             var notes: [String] = []
             if both > .zero { notes.append("two primaries for \(both.forPeople)") }
             if lost > 0 { notes.append("\(lost) lost") }
-            if !isWhole { notes.append("needs hands") }
+            if !isWhole { notes.append("not whole after \(Compare.returning.forPeople)") }
             return away.forPeople + (notes.isEmpty ? "" : " (\(notes.joined(separator: ", ")))")
         }
     }
@@ -41,8 +41,8 @@ struct Compare {
     private var wantedFault = ""
     private var runs = 1
     fileprivate static let patience: Duration = .seconds(150)
-    /// For a member that comes back: two rounds of the slowest of them.
-    private static let returning: Duration = .seconds(60)
+    /// For a member that comes back: a rewind that fails and a new copy fit into it.
+    fileprivate static let returning: Duration = .seconds(120)
     /// How long clients go on before what is away returns.
     private static let apart: Duration = .seconds(10)
 
