@@ -113,6 +113,8 @@ extension RealPostgres {
                 try stranger.stop()
                 try trial.expectNothingLost()
             }
+            // With a fourth member, and that one dead, it is no herd for other tests.
+            try Arena.makeRoom()
         }
     }
 }
