@@ -39,10 +39,13 @@ extension Node {
     private func synchronous(_ document: ClusterDocument) -> StatusReport.Synchronous {
         let durability = document.durability
         guard durability.isQuorum else { return .init(mode: durability.mode.rawValue, standbys: [], need: 0) }
-        let standbys = durability.target.members.filter { $0 != document.primary?.member }.map(\.name)
+        // A newcomer is no copy before its rule is proven: a failover could not go by it.
+        let proven = durability.target.members.filter(durability.current.members.contains)
+        let standbys = proven.filter { $0 != document.primary?.member }.map(\.name)
+        let need = min(durability.target.acknowledgements, durability.isJoint ? standbys.count : .max)
         return .init(
             mode: durability.mode.rawValue, standbys: standbys,
-            need: max(durability.target.acknowledgements, document.leastAcknowledgements))
+            need: max(need, document.leastAcknowledgements))
     }
 
     /// Of a member that says nothing, none passes.

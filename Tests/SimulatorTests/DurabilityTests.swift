@@ -49,6 +49,22 @@ struct DurabilityTests {
         #expect(herd.document?.durability.mode == .quorum)
     }
 
+    /// Found by the nemesis, which took the status at its word and ended a primary that still counted alone.
+    @Test func statusNamesNoStandbyBeforeItsRuleIsProven() throws {
+        let herd = Herd(3) { $0.synchronousMode = .quorum }
+        func told() -> [String]? {
+            let node = herd.primary.flatMap { herd.machine($0).agent.node }
+            return node?.status(at: Instant(nanoseconds: 0)).synchronous.standbys
+        }
+        let joint = herd.run(within: .seconds(60)) { herd in
+            herd.primary.flatMap(herd.document(of:))?.durability.isJoint == true
+        }
+        try #require(joint != nil && copies(herd).count == 1)
+        #expect(told() == [])
+        #expect(herd.run(within: .seconds(60)) { _ in told()?.count == 2 } != nil)
+        #expect(copies(herd).count == 3)
+    }
+
     /// The third holds valid data all the same, and commits wait for the second.
     @Test(arguments: ["nofailover", "nosync"])
     func threeMakeAutoQuorumThoughOneDoesNotCount(_ tag: String) {
