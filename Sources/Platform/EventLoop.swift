@@ -33,24 +33,22 @@ public struct Readiness: OptionSet, Sendable {
 /// descriptor is watched) ends the process: a loop that goes on half deaf is worse than one that is started
 /// again.
 ///
-/// `@unchecked Sendable`: `mailbox` is behind its lock, the descriptors never change; all else is only
-/// touched by the loop's thread, which `assertOnLoop` checks at run time.
+/// `@unchecked Sendable`: `mailbox` is behind its lock, `stopped` atomic, the descriptors never change; all
+/// else is only touched by the loop's thread, which `assertOnLoop` checks at run time.
 public final class EventLoop: @unchecked Sendable {
     /// Work that other threads may have waiting here; more means that the loop is stuck, and is fatal.
     public static let mailboxLimit = 65_536
     private static let batchLimit = 128
-    private static let timerToken: UInt64 = 0
-    private static let mailboxToken: UInt64 = 1
 
     private struct Registration {
-        let fd: Int32
+        /// Tells it from an earlier one of the same descriptor.
+        let serial: UInt32
         var interest: Interest
         let handler: (Readiness) -> Void
     }
 
     private struct Mailbox {
         var work: [@Sendable () -> Void] = []
-        var stopped = false
         var owner: pid_t = 0
     }
 
@@ -58,9 +56,10 @@ public final class EventLoop: @unchecked Sendable {
     private let timer: Int32
     private let wake: Int32
     private let mailbox = Mutex(Mailbox())
-    private var registrations: [UInt64: Registration] = [:]
-    private var tokens: [Int32: UInt64] = [:]
-    private var nextToken: UInt64 = 2
+    private let stopped = Atomic(false)
+    /// By descriptor: the proxy looks one up for each packet.
+    private var registrations: [Registration?] = []
+    private var lastSerial: UInt32 = 0
     private var timers = TimerHeap()
     private var armedFor: Int64 = .max
 
@@ -70,8 +69,8 @@ public final class EventLoop: @unchecked Sendable {
             timerfd_create(CLOCK_BOOTTIME, Int32(TFD_NONBLOCK) | Int32(TFD_CLOEXEC))
         }
         wake = try system("eventfd") { eventfd(0, Int32(EFD_NONBLOCK) | Int32(EFD_CLOEXEC)) }
-        control(EPOLL_CTL_ADD, timer, .read, Self.timerToken)
-        control(EPOLL_CTL_ADD, wake, .read, Self.mailboxToken)
+        control(EPOLL_CTL_ADD, timer, .read)
+        control(EPOLL_CTL_ADD, wake, .read)
     }
 
     deinit {
@@ -86,31 +85,37 @@ public final class EventLoop: @unchecked Sendable {
         _ fd: Int32, _ interest: Interest, _ handler: @escaping (Readiness) -> Void
     ) throws(SystemError) {
         assertOnLoop()
-        let token = nextToken
-        var event = Self.event(interest, token)
+        lastSerial &+= 1
+        var event = Self.event(fd, interest, lastSerial)
         try system("epoll_ctl", "descriptor \(fd)") { epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event) }
-        nextToken += 1
-        tokens[fd] = token
-        registrations[token] = Registration(fd: fd, interest: interest, handler: handler)
+        while registrations.count <= fd { registrations.append(nil) }
+        registrations[Int(fd)] = Registration(serial: lastSerial, interest: interest, handler: handler)
     }
 
     /// Changes what a watched descriptor waits for; an empty interest only reports a hangup.
     public func change(_ fd: Int32, _ interest: Interest) {
         assertOnLoop()
-        guard let token = tokens[fd], let current = registrations[token] else {
+        guard let current = registration(of: fd) else {
             fatalError("event loop: descriptor \(fd) is not watched, its interest cannot change")
         }
         if current.interest == interest { return }
-        registrations[token]?.interest = interest
-        control(EPOLL_CTL_MOD, fd, interest, token)
+        registrations[Int(fd)]?.interest = interest
+        control(EPOLL_CTL_MOD, fd, interest, current.serial)
     }
 
     /// Forgets a descriptor; its handler is not called again, not even for what was already reported.
     public func unwatch(_ fd: Int32) {
         assertOnLoop()
-        guard let token = tokens.removeValue(forKey: fd) else { return }
-        registrations[token] = nil
-        control(EPOLL_CTL_DEL, fd, [], token)
+        guard let old = registration(of: fd) else { return }
+        // Released last: what ends with its handler may close or unwatch.
+        withExtendedLifetime(old) {
+            registrations[Int(fd)] = nil
+            control(EPOLL_CTL_DEL, fd, [])
+        }
+    }
+
+    private func registration(of fd: Int32) -> Registration? {
+        registrations.indices.contains(Int(fd)) ? registrations[Int(fd)] : nil
     }
 
     // MARK: Times
@@ -147,7 +152,7 @@ public final class EventLoop: @unchecked Sendable {
 
     /// Makes `run` return after the handler that runs now. May be called from any thread.
     public func stop() {
-        mailbox.withLock { $0.stopped = true }
+        stopped.store(true, ordering: .releasing)
         ring()
     }
 
@@ -163,10 +168,8 @@ public final class EventLoop: @unchecked Sendable {
     public func run() {
         mailbox.withLock { $0.owner = clinux_thread_id() }
         defer {
-            mailbox.withLock {
-                $0.owner = 0
-                $0.stopped = false
-            }
+            stopped.store(false, ordering: .releasing)
+            mailbox.withLock { $0.owner = 0 }
         }
         var events = [epoll_event](repeating: epoll_event(), count: Self.batchLimit)
         while !isStopped {
@@ -187,16 +190,16 @@ public final class EventLoop: @unchecked Sendable {
         withExtendedLifetime(dropped) { timers = TimerHeap() }
     }
 
-    private var isStopped: Bool { mailbox.withLock { $0.stopped } }
+    private var isStopped: Bool { stopped.load(ordering: .acquiring) }
 
     private func dispatch(_ event: epoll_event) {
-        switch event.data.u64 {
-        case Self.timerToken: fireTimers()
-        case Self.mailboxToken: runPosted()
-        case let token:
-            // An earlier handler of this batch may have unwatched it.
-            guard let registration = registrations[token] else { return }
-            registration.handler(Self.readiness(event.events, registration.interest))
+        switch Int32(truncatingIfNeeded: event.data.u64) {
+        case timer: fireTimers()
+        case wake: runPosted()
+        case let fd:
+            // An earlier handler of this batch may have unwatched it, and another may have its number now.
+            guard let watched = registration(of: fd), watched.serial == event.data.u64 >> 32 else { return }
+            watched.handler(Self.readiness(event.events, watched.interest))
         }
     }
 
@@ -245,8 +248,8 @@ public final class EventLoop: @unchecked Sendable {
         _ = read(fd, &counter, 8)
     }
 
-    private func control(_ operation: Int32, _ fd: Int32, _ interest: Interest, _ token: UInt64) {
-        var event = Self.event(interest, token)
+    private func control(_ operation: Int32, _ fd: Int32, _ interest: Interest, _ serial: UInt32 = 0) {
+        var event = Self.event(fd, interest, serial)
         if epoll_ctl(epoll, operation, fd, &event) != 0 {
             fatalError("event loop: epoll_ctl \(operation) of descriptor \(fd) failed with errno \(errno)")
         }
@@ -256,11 +259,11 @@ public final class EventLoop: @unchecked Sendable {
         if !isCurrent { fatalError("event loop: called from another thread; use post") }
     }
 
-    private static func event(_ interest: Interest, _ token: UInt64) -> epoll_event {
+    private static func event(_ fd: Int32, _ interest: Interest, _ serial: UInt32) -> epoll_event {
         var event = epoll_event()
         if interest.contains(.read) { event.events |= EPOLLIN.rawValue | EPOLLRDHUP.rawValue }
         if interest.contains(.write) { event.events |= EPOLLOUT.rawValue }
-        event.data.u64 = token
+        event.data.u64 = UInt64(serial) << 32 | UInt64(UInt32(bitPattern: fd))
         return event
     }
 

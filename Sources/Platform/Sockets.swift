@@ -178,7 +178,7 @@ public enum Sockets {
     public static func read(_ fd: Int32, into buffer: UnsafeMutableRawBufferPointer) throws(SystemError)
         -> Transfer
     {
-        try transfer("read") { Glibc.read(fd, buffer.baseAddress, buffer.count) }
+        try transfer("read") { recv(fd, buffer.baseAddress, buffer.count, 0) }
     }
 
     /// Writes as much of `bytes` as fits. A peer that is gone is `.closed`, never a signal.

@@ -158,6 +158,8 @@ public final class ProxyServer {
     // MARK: Accepting
 
     private func watch(_ listener: Int32, _ entrance: Entrance) throws(SystemError) {
+        // Who is accepted inherits it: four calls less for each.
+        if entrance != .socket { try Sockets.setKeepalive(listener, seconds: Limit.keepaliveSeconds) }
         try loop.watch(listener, .read) { [unowned self] _ in accept(listener, entrance) }
     }
 
@@ -178,8 +180,6 @@ public final class ProxyServer {
 
     private func handOver(_ client: Int32, _ entrance: Entrance) {
         guard var door = doors[entrance] else { return }
-        // The client may be gone already; then reading from it tells.
-        if entrance != .socket { try? Sockets.setKeepalive(client, seconds: Limit.keepaliveSeconds) }
         counters.sessions.add(1, ordering: .relaxed)
         counters.accepted.add(1, ordering: .relaxed)
         door.relays[door.nextRelay].relay.adopt(client)

@@ -330,7 +330,6 @@ final class Relay: @unchecked Sendable {
         _ endpoint: inout Endpoint, _ interest: Interest, _ handler: @escaping (Readiness) -> Void
     ) -> Bool {
         let old = endpoint.interest
-        if interest == old { return true }
         if interest.isEmpty {
             loop.unwatch(endpoint.fd)
         } else if old.isEmpty {

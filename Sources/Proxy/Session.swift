@@ -371,11 +371,13 @@ final class Session {
     // MARK: The loop
 
     func wantClient(_ interest: Interest) {
+        // The usual case, for each packet: before a handler is allocated.
+        if client.interest == interest { return }
         if !relay.watch(&client, interest, { [unowned self] ready in clientReady(ready) }) { endSoon() }
     }
 
     func wantServer(_ interest: Interest) {
-        guard var endpoint = server else { return }
+        guard var endpoint = server, endpoint.interest != interest else { return }
         if !relay.watch(&endpoint, interest, { [unowned self] ready in serverReady(ready) }) { endSoon() }
         server = endpoint
     }

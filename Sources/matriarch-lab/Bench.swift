@@ -44,6 +44,10 @@ struct Bench {
                 wanted = part
                 continue
             }
+            if word == "--load", let part = rest.popFirst() {
+                (proxy.wanted, only) = (part, .proxy)
+                continue
+            }
             switch (word, rest.popFirst().flatMap { Int($0) }) {
             case ("--runs", let number?): runs = number
             case ("--idle", let seconds?): idle = .seconds(seconds)
@@ -58,7 +62,7 @@ struct Bench {
     }
 
     private static let usage =
-        "takes --runs NUMBER, --fault WORD, --idle SECONDS, --divergence MB, --database MB, and "
+        "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --divergence MB, --database MB, and "
         + Part.allCases.map { "--only-\($0)" }.joined(separator: ", ")
 
     func run() throws {

@@ -6,11 +6,18 @@ import Platform
 struct ProxyBench {
     /// Rounds are short and many: what else this machine does changes from second to second.
     var runs = 3
+    /// Only those loads that have it in their name.
+    var wanted = ""
     private static let roundsPerRun = 4
     private static let length: Duration = .seconds(3)
     private static let patience: Duration = .seconds(120)
     private static let idleSessions = 2000
     private static let copyMegabytes = 1024
+
+    /// The password `bench` after one round of hashing. The usual 4096 hide whatever a proxy adds to a login.
+    private static let quickVerifier =
+        "SCRAM-SHA-256$1:c2FsdA==$ZUnnPk8aWeixa3wWh35svwW0N8SjsDGxLKq8LJHuzJ0="
+        + ":jJnJieFOaM8YSfHHCxh1xnF2A9Rr1ptSuCwcaUL7vTM="
 
     /// A way to Postgres, and who has to work for it.
     private struct Way {
@@ -46,12 +53,17 @@ struct ProxyBench {
         try session.run(
             "create table big as select repeat('x', 1020) as text from \(rows)", within: Self.patience)
         try session.run("vacuum big", within: Self.patience)
+        try session.run("create role bench superuser login password '\(Self.quickVerifier)'")
         try session.run("alter system set max_connections = \(Self.idleSessions + 100)")
         let restart = try node.command("restart", node.name)
         if restart.status != 0 { throw LabError("restart: \(restart.error)") }
         try herd.until(herd.isWhole, within: Self.patience)
-        var table = Table(["", "direct", "HAProxy", "ours", "ours : HAProxy", "processor: HAProxy", "ours"])
-        for load in loads { table.add(try row(load, ways)) }
+        var table = Table([
+            "", "direct", "HAProxy", "ours", "ours : HAProxy", "processor: HAProxy", "ours", "ours : HAProxy",
+        ])
+        for load in loads where wanted.isEmpty || load.name.contains(wanted) {
+            table.add(try row(load, ways))
+        }
         say(table.text)
         for way in ways.dropFirst() { try measureIdle(way) }
         try herd.destroy()
@@ -78,7 +90,11 @@ struct ProxyBench {
                 }, unit: " µs"),
             Load(
                 name: "a connection for each, 8 clients", isRate: true, rounds: rounds,
-                measure: rate(["-S", "-C"], 8), unit: "/s"),
+                measure: { door in
+                    var door = door
+                    (door.user, door.password) = ("bench", "bench")
+                    return try rate(["-S", "-C"], 8)(door)
+                }, unit: "/s"),
             Load(
                 name: "COPY of 1 GB", isRate: true, rounds: rounds, measure: copy, unit: " MB/s"),
         ]
@@ -106,11 +122,21 @@ struct ProxyBench {
         }
         let ratios = zip(figures[1], figures[2]).map { load.isRate ? $1 / $0 : $0 / $1 }
         return [load.name] + figures.map { "\(median($0).rounded(toPlaces: 0))\(load.unit)" }
-            + [median(ratios).rounded(toPlaces: 2)]
-            + costs.dropFirst().map { "\(median($0).rounded(toPlaces: 1)) µs" }
+            + [spread(ratios)] + costs.dropFirst().map { "\(median($0).rounded(toPlaces: 1)) µs" }
+            + [spread(zip(costs[2], costs[1]).map(/))]
     }
 
-    private func median(_ values: [Double]) -> Double { values.sorted()[values.count / 2] }
+    /// The median, and the range of the middle half.
+    private func spread(_ ratios: [Double]) -> String {
+        let (sorted, quarter) = (ratios.sorted().map { $0.rounded(toPlaces: 2) }, ratios.count / 4)
+        let middle = "\(sorted[quarter])–\(sorted[ratios.count - 1 - quarter])"
+        return "\(median(ratios).rounded(toPlaces: 2)) [\(middle)]"
+    }
+
+    private func median(_ values: [Double]) -> Double {
+        let sorted = values.sorted()
+        return (sorted[(values.count - 1) / 2] + sorted[values.count / 2]) / 2
+    }
 
     private func measureIdle(_ way: Way) throws {
         guard let process = way.process else { return }

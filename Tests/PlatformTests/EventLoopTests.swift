@@ -66,6 +66,28 @@ struct EventLoopTests {
         #expect(notes.lines == wanted.map(String.init))
     }
 
+    @Test func whatWasReportedOfADescriptorDoesNotReachTheNextOfItsNumber() throws {
+        let loop = try EventLoop()
+        let notes = Notes()
+        var (loud, silent): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
+        try #require(pipe(&loud) == 0 && pipe(&silent) == 0 && write(loud[1], "x", 1) == 1)
+        let readers = [dup(loud[0]), dup(loud[0])]
+        defer { for end in loud + silent + readers { close(end) } }
+        for (own, other) in zip(readers, readers.reversed()) {
+            try loop.watch(own, .read) { _ in
+                readers.forEach(loop.unwatch)
+                dup2(silent[0], other)
+                #expect(throws: Never.self) {
+                    try loop.watch(other, .read) { _ in notes.lines.append("stale") }
+                }
+                loop.post { loop.stop() }
+            }
+        }
+        loop.run()
+        readers.forEach(loop.unwatch)
+        #expect(notes.lines.isEmpty)
+    }
+
     @Test func aHandlerMayUnwatchAnotherDescriptorOfTheSameBatch() throws {
         let loop = try EventLoop()
         let notes = Notes()

@@ -1,3 +1,4 @@
+import Glibc
 import Platform
 import TestSupport
 import Testing
@@ -68,7 +69,8 @@ struct RelayingTests {
     }
 
     /// Keepalive does not ask while something waits to be acknowledged.
-    @Test(.requiresRoot) func aServerThatIsGoneInTheMiddleOfAQuestionIsNoticed() throws {
+    @Test(.requiresRoot, arguments: [false, true])
+    func aServerThatIsGoneIsNoticed(amidAQuestion: Bool) throws {
         let network = try OwnNetwork()
         defer { #expect(throws: Never.self) { try network.leave() } }
         let proxy = try RunningProxy()
@@ -81,8 +83,19 @@ struct RelayingTests {
         try server.send([9])
         #expect(try client.receive(1) == [9])
         try network.setLoopback(up: false)
-        try client.send([1])
+        if amidAQuestion { try client.send([1]) }
         #expect(try client.receiveToEnd() == [])
+    }
+
+    @Test func aClientIsAskedWhetherItIsStillThere() throws {
+        let (proxy, client, server) = try session()
+        let ours = (0..<Int32(32768)).filter { Sockets.peerAddress($0) == Sockets.localAddress(client.fd) }
+        let accepted = try #require(ours.first)
+        for (level, name, value) in [(SOL_SOCKET, SO_KEEPALIVE, 1), (Int32(IPPROTO_TCP), TCP_KEEPIDLE, 15)] {
+            var (found, length) = (Int32(0), socklen_t(4))
+            #expect(getsockopt(accepted, level, name, &found, &length) == 0 && found == value)
+        }
+        withExtendedLifetime((proxy, server)) {}
     }
 
     @Test func aClientThatVanishesTakesItsServerConnectionAlong() throws {
