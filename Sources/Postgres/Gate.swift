@@ -36,7 +36,8 @@ struct Gate {
         try closeSettings()
     }
 
-    func open(to upstream: Upstream) throws {
+    /// - Parameter isSparse: new segments are not filled with zeros first, until `fillSegments`.
+    func open(to upstream: Upstream, isSparse: Bool) throws {
         var lines = [
             "[\(Self.service)]", "host=\(upstream.address)", "port=\(upstream.port)", "user=\(upstream.role)",
             "password=\(upstream.password)", "application_name=\(upstream.applicationName)",
@@ -50,19 +51,26 @@ struct Gate {
         // From now on the log may grow.
         try ClosedStandby(site: site).forget()
         try Files.replace(serviceFile, lines.joined(separator: "\n") + "\n")
-        // The database is for Postgres 17, whose own copying of slots asks for one here.
-        try write(conninfo: "service=\(Self.service) dbname=postgres", slot: upstream.slot)
+        try write(conninfo: Self.conninfo, slot: upstream.slot, isSparse: isSparse)
     }
+
+    /// Of an open gate: `wal_init_zero` is the user's own again.
+    func fillSegments(from upstream: Upstream) throws(SystemError) {
+        try write(conninfo: Self.conninfo, slot: upstream.slot)
+    }
+
+    /// The database is for Postgres 17, whose own copying of slots asks for one here.
+    private static let conninfo = "service=\(service) dbname=postgres"
 
     /// The settings always fill so much, and are changed in place: a power cut leaves the old or the new.
     private static let sectorBytes = 512
 
-    private func write(conninfo: String, slot: String) throws(SystemError) {
+    private func write(conninfo: String, slot: String, isSparse: Bool = false) throws(SystemError) {
         let text = """
             # Written by matriarchd; changes are lost.
             primary_conninfo = '\(conninfo)'
             primary_slot_name = '\(slot)'
-
+            \(isSparse ? "wal_init_zero = off\n" : "")
             """
         let bytes =
             Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: Self.sectorBytes - text.utf8.count)

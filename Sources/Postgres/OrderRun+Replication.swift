@@ -64,6 +64,10 @@ extension OrderRun {
 
     /// How long a follow waits to see the stream; that it is still missing then is the report's to tell.
     private static let streamPatience = Duration.milliseconds(250)
+    /// The same for the first segment of a new timeline; one that is made later is filled as any other.
+    private static let segmentPatience = Duration.milliseconds(500)
+    /// A disk that runs full inside a sparse segment ends Postgres, and not just its walreceiver.
+    private static let ampleBytes: UInt64 = 256 << 20
 
     func follow(_ upstream: Upstream) throws {
         try cutBegunRecord(before: upstream)
@@ -71,14 +75,25 @@ extension OrderRun {
         let removed = try wal.removeHistories { $0 > upstream.timeline }
         if !removed.isEmpty { note("removed history files newer than timeline \(upstream.timeline)") }
         let before = try? Files.readText(gate.serviceFile)
-        try gate.open(to: upstream)
+        // Clients of a new primary wait while its standbys make the first segment of its timeline.
+        let isSparse =
+            try !wal.hasSegment(of: upstream.timeline) && Files.space(at: wal.path).free >= Self.ampleBytes
+        try gate.open(to: upstream, isSparse: isSparse)
         if let before, before != (try Files.readText(gate.serviceFile)) {
             // Postgres sees no change in its settings: the old stream must be ended for it.
             try postmaster.endWALReceivers()
         }
         try postmaster.signal(SIGHUP)
-        let deadline = Deadline.after(Self.streamPatience)
-        while survey.look()?.streaming != true, !Deadline.isPast(deadline) {
+        wait(upTo: Self.streamPatience) { survey.look()?.streaming == true }
+        guard isSparse else { return }
+        try wait(upTo: Self.segmentPatience) { try wal.hasSegment(of: upstream.timeline) }
+        try gate.fillSegments(from: upstream)
+        try postmaster.signal(SIGHUP)
+    }
+
+    private func wait(upTo patience: Duration, until holds: () throws -> Bool) rethrows {
+        let deadline = Deadline.after(patience)
+        while try !holds(), !Deadline.isPast(deadline), !cancellation.isCancelled {
             Deadline.pause(.milliseconds(10))
         }
     }

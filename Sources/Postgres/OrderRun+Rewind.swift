@@ -17,6 +17,7 @@ extension OrderRun {
         defer { withExtendedLifetime(lock) {} }
         let control = try checkTarget(plan, doing)
         try checkCheckpoint(of: plan, doing)
+        try checkFilesCanBeRead(at: plan.source, doing)
         let store = DivergedWAL(site: site, segmentBytes: control.segmentBytes)
         note(try store.save(plan.divergence, of: plan.member))
         let fetcher = WALFetcher(
@@ -32,7 +33,7 @@ extension OrderRun {
         try cancellation.check(doing)
         try Files.replaceDurably(site.tornMarker, [])
         do {
-            _ = try copying("pg_rewind", arguments(plan) + ["--progress"], from: plan.source, doing)
+            _ = try copying("pg_rewind", arguments(plan), from: plan.source, doing)
             try complete(plan, fetcher, since: begin, doing)
             try putBack(own)
             try Files.removeTree(site.keptDirectory)
@@ -45,7 +46,7 @@ extension OrderRun {
     private func arguments(_ plan: RewindPlan) -> [String] {
         [
             "--target-pgdata", site.dataDirectory, "--source-server", plan.source.connection(from: site),
-            "--no-ensure-shutdown",
+            "--no-ensure-shutdown", "--progress",
         ]
     }
 
@@ -88,13 +89,33 @@ extension OrderRun {
         }
     }
 
+    /// A file that root has left in the source's directory would end pg_rewind halfway.
+    private func checkFilesCanBeRead(at source: Upstream, _ doing: String) throws {
+        let session = try source.session(from: site, until: Deadline.after(.seconds(15)))
+        let question = """
+            with recursive file as (
+                select '.' as path, true as isdir, 0::bigint as size
+                union all
+                select path || '/' || entry, this.isdir, this.size
+                from file, pg_ls_dir(case when file.isdir then path end, true, false) entry,
+                    pg_stat_file(path || '/' || entry, true) this
+                where entry !~ '^(pgsql_tmp.*|[0-9]+([._].*)?|[0-9A-F]{24})$')
+            select count(pg_read_binary_file(path, 0, 0, true)) from file where not isdir and size > 0
+            """
+        do { _ = try session.query(question, until: Deadline.after(.seconds(60))) } catch {
+            throw PostgresError.refused(doing, "not all of its files can be read: \(error.message)")
+        }
+    }
+
     /// Lets pg_rewind say what it would do, and brings the WAL that it misses.
+    ///
+    /// Left to its end, a dry run fetches all that the real one does, the source's whole pg_wal with it.
     private func rehearse(_ plan: RewindPlan, _ fetcher: WALFetcher, _ doing: String) throws {
         let fork = plan.divergence.fork
         for _ in 0..<WALFetcher.limit {
             do {
                 let words = try copying(
-                    "pg_rewind", arguments(plan) + ["--dry-run"], from: plan.source, doing)
+                    "pg_rewind", arguments(plan) + ["--dry-run"], from: plan.source, doing, isRehearsal: true)
                 return try checkOpinion(words.joined(separator: "\n"), fork, doing)
             } catch let error as PostgresError {
                 guard error.kind == .refused, let name = Self.missingSegment(error.message) else {

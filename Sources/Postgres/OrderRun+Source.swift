@@ -45,9 +45,11 @@ extension OrderRun {
 
     /// Runs one to its end and tells how far it is.
     ///
+    /// - Parameter isRehearsal: it is ended when it begins to copy.
     /// - Returns: what it said besides, in lines.
     func copying(
-        _ program: String, _ arguments: [String], from source: Upstream, _ doing: String
+        _ program: String, _ arguments: [String], from source: Upstream, _ doing: String,
+        isRehearsal: Bool = false
     ) throws -> [String] {
         let passwords = site.runtimeDirectory + "/copy.pgpass"
         try Files.replaceDurably(passwords, Array(source.passwordLine.utf8))
@@ -59,19 +61,21 @@ extension OrderRun {
             standardOutput: .discard, standardError: .capture(limit: Self.captureBytes),
             deathSignal: SIGKILL)
         var exit: ChildProcess.Exit?
+        var isFarEnough = false
         while exit == nil {
             exit = child.wait(until: Deadline.after(Self.look)) { _, piece in
-                if let copied = Self.copied(String(decoding: piece, as: UTF8.self)) { tell(.copied(copied)) }
+                guard let copied = Self.copied(String(decoding: piece, as: UTF8.self)) else { return }
+                if isRehearsal { isFarEnough = true } else { tell(.copied(copied)) }
             }
-            if exit == nil, cancellation.isCancelled {
+            if exit == nil, isFarEnough || cancellation.isCancelled {
                 try child.signal(SIGKILL)
-                _ = child.wait()
-                throw PostgresError(.cancelled, doing)
+                exit = child.wait()
+                try cancellation.check(doing)
             }
         }
         let said = child.captured(.error).split(whereSeparator: \.isNewline).map(String.init)
             .filter { !$0.contains(" kB (") }
-        guard exit?.isSuccess == true else {
+        guard isFarEnough || exit?.isSuccess == true else {
             throw PostgresError.refused(doing, said.suffix(3).joined(separator: " | "))
         }
         return said

@@ -8,7 +8,7 @@ internal import Platform
 public struct ReplicationTLS: Hashable, Sendable {
     private let directory: String
     /// Else certificates are only offered, and the password counts.
-    let isRequired: Bool
+    public let isRequired: Bool
 
     public init(runtimeDirectory: String, isRequired: Bool) {
         directory = runtimeDirectory

@@ -18,10 +18,13 @@ enum WALNames {
             + hexadecimal(UInt32(number % perFile))
     }
 
+    static func timeline(ofSegment name: String) -> Timeline? {
+        name.utf8.count == 24 ? Timeline(name.prefix(8), radix: 16) : nil
+    }
+
     /// Which place a segment's name means; nil for every other name.
     static func segment(_ name: String, segmentBytes: UInt64) -> (timeline: Timeline, number: UInt64)? {
-        let digits = Array(name.utf8)
-        guard digits.count == 24, let timeline = Timeline(name.prefix(8), radix: 16),
+        guard let timeline = timeline(ofSegment: name),
             let high = UInt64(name.dropFirst(8).prefix(8), radix: 16),
             let low = UInt64(name.suffix(8), radix: 16)
         else { return nil }
@@ -71,6 +74,10 @@ struct WALDirectory {
     let path: String
 
     init(_ dataDirectory: String) { path = dataDirectory + "/pg_wal" }
+
+    func hasSegment(of timeline: Timeline) throws -> Bool {
+        try Files.list(path).contains { WALNames.timeline(ofSegment: $0) == timeline }
+    }
 
     /// The text that makes Postgres pass over a number.
     static let placeholder = "# burnt: this timeline is never to be followed\n"

@@ -85,6 +85,7 @@ import Testing
                 for standby in [a, c] {
                     try standby.catchUp(with: b)
                     #expect(standby.report.position?.timeline == 5)
+                    #expect(try standby.sql("show wal_init_zero") == "on")
                 }
                 // What is frozen now is known to be on the new timeline, and a restart knows it too.
                 let frozen = try #require(try c.perform(.freeze).settled)
@@ -92,6 +93,38 @@ import Testing
                 try c.kill()
                 try c.perform(.startStandby(c.configuration(asPrimary: false, timeline: 5)))
                 #expect(try c.awaitSettled() == frozen)
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func whatWasFlushedToASparseSegmentIsThereAfterACrash() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                try b.join(a)
+                try a.perform(.stop(bound: .seconds(30)))
+                try b.perform(.freeze)
+                _ = try b.awaitSettled()
+                try b.arm()
+                let start = try b.promote(PromotionPlan(timeline: 2, skip: [])).switchLSN
+                b.slots = [a.member.slotName]
+                try b.perform(.configure(b.configuration(asPrimary: true)))
+                try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 2)))
+                // By hand: on a slow machine a follow does not wait for the segment.
+                try Gate(site: a.site).open(to: a.upstream(b, timeline: 2), isSparse: true)
+                try a.sql("select pg_reload_conf()")
+                try b.write(1)
+                let written = try b.position
+                try a.catchUp(with: b)
+                let name = WALNames.segment(start, timeline: 2, segmentBytes: 16 << 20)
+                var file = stat()
+                #expect(stat(a.site.data("pg_wal/" + name), &file) == 0)
+                #expect(file.st_blocks * 512 < file.st_size / 2)
+                try a.kill()
+                try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 2)))
+                #expect(try a.awaitSettled().lsn >= written)
+                #expect(try a.sql("show wal_init_zero") == "on")
             }
         }
     }

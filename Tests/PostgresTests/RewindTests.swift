@@ -82,6 +82,23 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func aFileThatTheSourceCannotReadIsNamedBeforeAnythingIsChanged() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split()
+                let stray = split.b.site.data("postgresql.conf.bak")
+                try Files.replaceDurably(stray, [0])
+                #expect(chmod(stray, 0) == 0)
+                let result = split.a.attempt(.rewind(split.plan)).result
+                #expect(result == .failed(result.trouble ?? ""))
+                #expect(result.trouble?.contains("postgresql.conf.bak") == true, "\(result)")
+                #expect(!Files.exists(split.a.site.tornMarker))
+                try Files.removeDurably(stray)
+                try split.a.perform(.rewind(split.plan))
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func nothingIsRewoundToAPrimaryWithoutACheckpointOnItsTimeline() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
