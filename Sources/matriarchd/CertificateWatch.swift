@@ -72,14 +72,19 @@ final class CertificateWatch {
         }
     }
 
+    /// Of a certificate that has ended.
+    static func consequence(at site: PostgresSite) -> String {
+        let postgres = site.replicationTLS?.isRequired == true ? "Postgres refuses new streams at once, " : ""
+        return postgres + "peers accept it for seven days more"
+    }
+
     private func warn() {
         guard let certificate = proof.certificate else { return }
         let left = certificate.end - WallClock.now().seconds
         let stage = Self.warnings.count { left < $0 * 86_400 }
         defer { told = stage }
         guard stage > told else { return }
-        let when =
-            left < 0 ? "has ended: peers accept it for seven days more" : "ends in \(left / 86_400) days"
+        let when = left < 0 ? "has ended: \(Self.consequence(at: site))" : "ends in \(left / 86_400) days"
         onWord?(
             stage > 1 ? .alarm : .warning,
             "this node's certificate \(when); \(certificate.source.remedy)")

@@ -86,7 +86,8 @@ final class Examiner {
         do {
             guard let certificate = try configuration.loadProof().certificate else { return [] }
             return endFindings(
-                certificate.end, of: "the certificate of this node", "peers turn away after seven days more",
+                certificate.end, of: "the certificate of this node",
+                CertificateWatch.consequence(at: configuration.postgresSite),
                 remedy: certificate.source.remedy)
         } catch {
             let remedy =

@@ -78,6 +78,41 @@ extension RealPostgres.CertificateTests {
         }
     }
 
+    // row 63
+    @Test("A certificate that has ended: what is open goes on, a new stream waits for its renewal")
+    func ended() throws {
+        let room = try authority()
+        let herd = try Arena.makeHerd(
+            lease: Arena.longLease,
+            settings: ["tls_ca_file": room.file("ca.crt"), "replication_certificates": "require"])
+        for node in herd.nodes {
+            try node.configure([
+                "cluster_secret_file": nil, "tls_certificate_file": room.file("\(node.name).crt"),
+                "tls_key_file": room.file("\(node.name).key"),
+            ])
+        }
+        try Arena.trial(on: herd, once: herd.bearsALoss) { herd, trial in
+            let primary = try herd.primary()
+            let node = herd.others(than: primary)[0]
+            func issue(days: Int) throws {
+                let files = "-in \(node.name).csr -out \(node.name).crt -CA ca.crt -CAkey ca.key"
+                try type("openssl x509 -req \(files) -CAcreateserial -days \(days)", in: room)
+                try node.signalAgent(SIGHUP)
+            }
+            try issue(days: -1)
+            let alarm = "has ended: Postgres refuses new streams at once"
+            try herd.until("its end is told") { node.log().contains(alarm) }
+            let findings = try node.command("doctor", "--json").output
+            #expect(findings.contains(alarm), "\(findings)")
+            try untilAllStreamByCertificate(herd)
+            #expect(try knock(at: primary, showing: node.memberFile).contains("certificate expired"))
+            try beginAnew(node, herd)
+            try issue(days: 100)
+            try herd.until("it is let in again") { try knock(at: primary, showing: node.memberFile) == "" }
+            try trial.expectNothingLost()
+        }
+    }
+
     /// A change of the authority's file brings a new certificate as a new week does.
     private func renew(_ node: HerdNode, _ herd: Herd, _ room: TemporaryDirectory) throws {
         let look = "openssl s_client -starttls postgres \(node.eyeAddress):5433 </dev/null | openssl x509"
