@@ -39,11 +39,15 @@ public final class Writer: Sendable {
 
     private let doors: [Door]
     private let beat: Duration
+    private let staysAtStandbys: Bool
     private let state = Mutex(State())
     private let threads = Mutex<[Thread]>([])
 
-    public init(through doors: [Door], every beat: Duration = Writer.beat) {
+    /// - Parameter staysAtStandbys: for doors that are the members' own. A hundred logins a second at each
+    ///   standby would take the processor from what is measured.
+    public init(through doors: [Door], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false) {
         self.doors = doors
+        self.staysAtStandbys = staysAtStandbys
         self.beat = beat
     }
 
@@ -116,7 +120,7 @@ public final class Writer: Sendable {
             } catch .refused(let code, let message) {
                 note("\(code) \(message)")
                 // A standby stays one for this connection's life as far as an application knows.
-                session = nil
+                if !staysAtStandbys { session = nil }
             } catch {
                 note(error.description)
                 session = nil

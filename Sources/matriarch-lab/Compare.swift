@@ -7,6 +7,8 @@ import Platform
 struct Compare {
     private struct Entry {
         var name: String
+        /// What differs from how it comes.
+        var mode: String
         var make: () throws -> any Contestant
     }
 
@@ -20,6 +22,8 @@ struct Compare {
 
     private struct Finding {
         var away: Duration?
+        /// Nobody took over, and the old one went on writing.
+        var staysPrimary = false
         /// Acknowledged, and not there in the end.
         var lost = 0
         /// How long two members took writes.
@@ -28,7 +32,9 @@ struct Compare {
         var isWhole = true
 
         var text: String {
-            guard let away else { return "no writes within \(Compare.patience.forPeople)" }
+            guard let away else {
+                return staysPrimary ? "it stays primary" : "no writes within \(Compare.patience.forPeople)"
+            }
             var notes: [String] = []
             if both > .zero { notes.append("two primaries for \(both.forPeople)") }
             if lost > 0 { notes.append("\(lost) lost") }
@@ -60,15 +66,25 @@ struct Compare {
     }
 
     private let entries = [
-        Entry(name: "Matriarch") { try HerdContestant() },
-        Entry(name: "Patroni") { try PatroniCluster(PatroniCluster.Settings()) },
-        Entry(name: "Patroni, quick and synchronous") {
+        Entry(name: "Matriarch", mode: "as it comes: lease 5 s, commits wait for one standby") {
+            try HerdContestant()
+        },
+        Entry(name: "Matriarch, quick", mode: "lease 1 s") { try HerdContestant(["lease_duration": "1s"]) },
+        Entry(name: "Patroni", mode: "as it comes: ttl 30, loop_wait 10, asynchronous") {
+            try PatroniCluster(PatroniCluster.Settings())
+        },
+        Entry(
+            name: "Patroni, quick",
+            mode: "ttl 20, loop_wait 1, retry_timeout 3, primary_start_timeout 0, synchronous_mode"
+        ) {
             try PatroniCluster(
                 PatroniCluster.Settings(
                     ttl: 20, loopWait: 1, retryTimeout: 3, startTimeout: 0, isSynchronous: true))
         },
-        Entry(name: "repmgr") { try RepmgrCluster(RepmgrCluster.Settings()) },
-        Entry(name: "repmgr, quick") {
+        Entry(name: "repmgr", mode: "automatic failover, 6 attempts 10 s apart, asynchronous") {
+            try RepmgrCluster(RepmgrCluster.Settings())
+        },
+        Entry(name: "repmgr, quick", mode: "3 attempts 1 s apart, primary_visibility_consensus") {
             try RepmgrCluster(
                 RepmgrCluster.Settings(
                     monitorInterval: 1, reconnectAttempts: 3, reconnectInterval: 1, needsConsensus: true))
@@ -87,10 +103,12 @@ struct Compare {
 
     func run() throws {
         say("Time until clients can write again; three members on this machine, \(runs) run(s) each.\n")
-        var table = Table(["fault"] + chosen.map(\.name))
-        var cells: [[String]] = []
-        for entry in chosen { cells.append(try measure(entry)) }
-        for (index, fault) in chosenFaults.enumerated() { table.add([fault.name] + cells.map { $0[index] }) }
+        let packages = ["postgresql-15", "patroni", "etcd-server", "postgresql-15-repmgr"]
+        say(try Tool.attempt(["dpkg-query", "--show"] + packages).output)
+        for entry in chosen { say("\(entry.name): \(entry.mode)") }
+        say("")
+        var table = Table([""] + chosenFaults.map(\.name))
+        for entry in chosen { table.add([entry.name] + (try measure(entry))) }
         say("\n" + table.text)
     }
 
@@ -106,6 +124,11 @@ struct Compare {
         return try chosenFaults.map { fault in
             var findings: [String] = []
             for _ in 0..<runs {
+                // A member that can't follow looks for a moment as if it did, each time it tries.
+                if let used = cluster, (try? whole(used, within: Compare.apart)) == nil {
+                    say("\(entry.name) has not stayed whole after the last fault")
+                    cluster = nil
+                }
                 let present = try cluster ?? entry.make()
                 let finding = try measure(fault, present)
                 findings.append(finding?.text ?? "not measured")
@@ -122,7 +145,7 @@ struct Compare {
             throw LabError("\(error)\n\(cluster.lastWords)")
         }
         try Writer.prepare(cluster.doors[old])
-        let writer = Writer(through: cluster.doors)
+        let writer = Writer(through: cluster.doors, staysAtStandbys: true)
         try writer.start()
         defer { writer.stop() }
         try until("the writer writes", within: .seconds(10)) { writer.count > 200 }
@@ -132,11 +155,12 @@ struct Compare {
             return nil
         }
         let away = wait(for: fault, writer, cluster.doors[old].node, since: start)
+        let staysPrimary = writer.acknowledged.last.map { .current - $0.at < .seconds(1) } ?? false
         pause(Compare.apart)
         try fault.mend(cluster, old)
         let primary = try? whole(cluster, within: Compare.returning)
         writer.stop()
-        var finding = Finding(away: away, isWhole: primary != nil)
+        var finding = Finding(away: away, staysPrimary: staysPrimary, isWhole: primary != nil)
         let writes = writer.acknowledged.filter { $0.at > start }
         let (ours, others) = (
             writes.filter { $0.door == cluster.doors[old].node },

@@ -18,13 +18,13 @@ protocol Contestant {
     var lastWords: String { get }
 }
 
-/// Matriarch with the settings that a new cluster has.
+/// Matriarch, with the settings that a new cluster has unless others are given.
 final class HerdContestant: Contestant {
     private let herd: Herd
     var doors: [Door] { herd.databaseDoors }
 
-    init() throws {
-        herd = try Herd(Herd.Options())
+    init(_ settings: [String: String] = [:]) throws {
+        herd = try Herd(Herd.Options(settings: settings))
         try herd.start()
         try herd.until(herd.isWhole, within: .seconds(90))
     }
@@ -117,8 +117,12 @@ final class PatroniCluster: Rival {
 
     func switchOver(from member: Int) throws {
         let machine = machines.all[member]
-        try machine.run(
-            "/usr/bin/patronictl", "-c", machine.directory + "/patroni.yml", "switchover", "--force")
+        // It ends with 0 also when it finds no candidate, as before a standby has become synchronous.
+        try until("Patroni switches over", within: .seconds(60)) {
+            try machine.run(
+                "/usr/bin/patronictl", "-c", machine.directory + "/patroni.yml", "switchover", "--force"
+            ).contains("Successfully switched over")
+        }
     }
 }
 
