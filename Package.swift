@@ -46,8 +46,10 @@ let fuzzing: [Target] =
     : [
         .executableTarget(
             name: "matriarch-fuzz",
-            dependencies: ["Config", "Control", "HTTP", "Peers", "Platform", "Proxy", "Supervision"],
-            path: "Tests/Fuzz", exclude: ["Seeds"], swiftSettings: strict)
+            dependencies: [
+                "Config", "Consensus", "Control", "HTTP", "Peers", "Platform", "Proxy", "Supervision",
+            ],
+            path: "Tests/Fuzz", exclude: ["Seeds", "corpus.tar.gz"], swiftSettings: strict)
     ]
 
 let package = Package(
@@ -112,8 +114,9 @@ let package = Package(
             exclude: ["Scripts", "Snapshots"]),
         tests("ConfigTests", ["Config", "TestSupport"], exclude: ["Scripts", "Snapshots"]),
         tests(
-            "SimulatorTests", ["Simulator", "Consensus", "Supervision", "Platform", "TestSupport"],
-            exclude: ["Recorded"]),
+            "SimulatorTests",
+            ["Simulator", "Consensus", "Supervision", "Platform", "Nemesis", "TestSupport"],
+            exclude: ["Recorded", "Histories"]),
         tests("PlatformTests", ["Platform", "TestSupport"]),
         tests(
             "PostgresTests",

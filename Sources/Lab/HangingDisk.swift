@@ -31,7 +31,7 @@ public struct HangingDisk: Sendable {
         try give(to: owner)
         try Tool.run(["truncate", "-s", "\(megabytes)M", image])
         try Tool.run(["mkfs.ext4", "-q", "-m", "0", image])
-        try Tool.run(["mount", "-o", "loop", image, path])
+        try mount()
         try Tool.run(["rmdir", "\(path)/lost+found"])
         for name in try Files.list(aside) { try Tool.run(["cp", "-a", "\(aside)/\(name)", path]) }
         try FileManager.default.removeItem(atPath: aside)
@@ -61,8 +61,11 @@ public struct HangingDisk: Sendable {
         try Tool.run(["cp", "--sparse=always", image, copy])
         try Tool.run(["umount", "--lazy", path])
         try Tool.run(["mv", copy, image])
-        try Registry.whileOpen { _ = try Tool.run(["mount", "-o", "loop", image, path]) }
+        try Registry.whileOpen { try mount() }
     }
+
+    /// Without `discard` the image would grow to its full size in a long run.
+    private func mount() throws { try Tool.run(["mount", "-o", "loop,discard", image, path]) }
 
     /// Returns once what hung goes on.
     public func goOn() throws { try Tool.run(["fsfreeze", "--unfreeze", path]) }

@@ -154,7 +154,8 @@ public final class Herd: Sendable {
     /// - Throws: with the condition, the last views and the ends of all logs.
     @discardableResult
     public func until(
-        _ condition: Condition, seenBy observers: [HerdNode]? = nil, within limit: Duration = .seconds(60)
+        _ condition: Condition, seenBy observers: [HerdNode]? = nil, within limit: Duration = .seconds(60),
+        every interval: Duration = .milliseconds(50)
     ) throws -> ClusterView {
         let deadline = Moment.current + limit
         while true {
@@ -171,7 +172,7 @@ public final class Herd: Sendable {
             }
             if let first = views.first, views.allSatisfy(condition.holds) { return first }
             try giveUpIfHopeless(.current > deadline, condition.what, limit, told)
-            pause(.milliseconds(50))
+            pause(interval)
         }
     }
 

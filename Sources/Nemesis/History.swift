@@ -6,11 +6,6 @@ internal import Synchronization
 /// All deeds and all that was done to the herd, in memory for the judges and in a file for people: a JSON
 /// object on each line.
 final class History: Sendable {
-    private struct Strike: Codable {
-        var strike: String
-        var at: Int
-    }
-
     private struct State {
         var deeds: [Deed] = []
         var acknowledgements: [Int] = []
@@ -43,10 +38,7 @@ final class History: Sendable {
         }
     }
 
-    func note(strike: String) {
-        let strike = Strike(strike: strike, at: now)
-        state.withLock { append(strike, &$0) }
-    }
+    func note(_ mark: Mark) { state.withLock { append(mark, &$0) } }
 
     private func append(_ line: some Encodable, _ state: inout State) {
         do {

@@ -26,9 +26,13 @@ public final class Nemesis {
     private let scene: Scene
     private let history: History
     private let strikes: [Strike]
+    /// Draws strikes and pauses. A strike draws for itself: how often depends on how the herd is.
+    private var plan: SeededRandom
     private var refusals = 0
     private var lastStrike = "no strike"
     private var complaints: [String] = []
+    /// Of the members, when the herd did not come right.
+    private var lastWords: [String]?
     private var firstGauges: [Gauge] = []
     private let loads: [any Load]
     private let clients: Clients
@@ -37,7 +41,8 @@ public final class Nemesis {
     public init(_ options: Options) throws {
         self.options = options
         history = try History(at: options.history)
-        let scene = try Scene(nodes: options.nodes, SeededRandom(seed: options.seed))
+        plan = SeededRandom(seed: options.seed)
+        let scene = try Scene(nodes: options.nodes)
         self.scene = scene
         strikes = Strike.all.filter { strike in
             (options.only.isEmpty || options.only.contains(strike.name))
@@ -54,30 +59,40 @@ public final class Nemesis {
         do {
             try begin()
             let end = Moment.current + .seconds(options.minutes * 60)
-            while complaints.isEmpty, .current < end { try round() }
+            do {
+                while scene.watch.violations.isEmpty, .current < end { try round() }
+            } catch {
+                // What keeps the herd from coming right may have done worse: it is judged all the same.
+                complaints.append("\(error)")
+                lastWords = whatMembersWaitFor()
+                try scene.mend()
+            }
             stop()
             try judge()
         } catch {
             stop()
             complaints.append("\(error)")
         }
+        complaints = scene.watch.violations + complaints
         for complaint in complaints { say("WRONG: \(complaint)") }
-        if let first = complaints.first { try sumUp(first) }
+        if let first = complaints.first {
+            say("logs of the nodes: \(try scene.herd.keepLogs())")
+            (lastWords ?? whatMembersWaitFor()).forEach { say($0) }
+            say("WRONG after \(lastStrike): \(first.prefix { !$0.isNewline })")
+        }
         try history.finish()
         try scene.herd.destroy()
         return complaints
     }
 
     /// Last and short: of a run on another machine often no more than the end is kept.
-    private func sumUp(_ complaint: String) throws {
-        say("logs of the nodes: \(try scene.herd.keepLogs())")
-        for node in scene.herd.nodes {
+    private func whatMembersWaitFor() -> [String] {
+        scene.herd.nodes.flatMap { node in
             let own = (try? node.view())?.member(node.name)
-            say("\(node.name): " + (own.map { "\($0.role), \($0.reason ?? $0.state)" } ?? "no answer"))
             let events = node.log().split(whereSeparator: \.isNewline).filter { $0.contains(" event=") }
-            for line in events.suffix(3) { say("  \(line.prefix(200))") }
+            return ["\(node.name): " + (own.map { "\($0.role), \($0.reason ?? $0.state)" } ?? "no answer")]
+                + events.suffix(3).map { "  \($0.prefix(200))" }
         }
-        say("WRONG after \(lastStrike): \(complaint.prefix { !$0.isNewline })")
     }
 
     private func begin() throws {
@@ -87,9 +102,10 @@ public final class Nemesis {
         let session = try Session(try herd.primary().entrance, within: .seconds(10))
         for load in loads { try load.prepare(session) }
         try session.run("create table \(SingleWriterWatch.table) (node text not null)")
-        try clients.start(&scene.random)
+        try clients.start(&plan)
         try scene.watch.start()
         try everybodyIsServed(since: 0)
+        try becomeWhole()
         firstGauges = try Gauge.ofPrograms(herd)
         let disks = scene.hasDisks ? "" : ", none of disks: no loop devices here"
         say(
@@ -107,48 +123,60 @@ public final class Nemesis {
     private func round() throws {
         let start = history.now
         let first = try strike()
-        switch Int.random(in: 0..<10, using: &scene.random) {
+        switch Int.random(in: 0..<10, using: &plan) {
         case 0..<6:
-            pause(first.least + scene.random.duration(upTo: .seconds(6)))
+            pause(first.least + plan.duration(upTo: .seconds(6)))
             if first.isBorne { try writesGoOn(while: first.name) }
         case 6..<9:
             // In the middle of what the first one has caused.
-            pause(scene.random.duration(upTo: .seconds(4)))
+            pause(plan.duration(upTo: .seconds(4)))
             strikeAgain()
-            pause(scene.random.duration(upTo: .seconds(8)))
+            pause(plan.duration(upTo: .seconds(8)))
         default:
             pause(first.least)
-            try scene.mend()
-            pause(scene.random.duration(upTo: .seconds(3)))
+            try mend()
+            pause(plan.duration(upTo: .seconds(3)))
             strikeAgain()
-            pause(scene.random.duration(upTo: .seconds(4)))
+            pause(plan.duration(upTo: .seconds(4)))
         }
         try comeRight(since: start)
     }
 
     private func comeRight(since start: Int) throws {
-        try scene.mend()
+        try mend()
         let mended = history.now
         try writesGoOn(while: "nothing is broken any more")
         let writable = Duration.microseconds(history.now - mended)
         try everybodyIsServed(since: mended)
-        try scene.becomeWhole()
+        try becomeWhole()
         let whole = Duration.microseconds(history.now - mended)
         say(
             "           no writes for \(history.longestGap(since: start).forPeople) at most;"
                 + " mended, and writable after \(writable.forPeople), whole after \(whole.forPeople)")
-        complaints += scene.watch.violations
+    }
+
+    private func mend() throws {
+        history.note(Mark(mark: Mark.mend, at: history.now, nodes: []))
+        try scene.mend()
+    }
+
+    private func becomeWhole() throws {
+        let view = try scene.becomeWhole()
+        let names = scene.herd.nodes.map(\.name)
+        let nodes = names.filter { $0 == view.primary } + names.filter { $0 != view.primary }
+        history.note(Mark(mark: Mark.whole, at: history.now, nodes: nodes, what: "seed \(options.seed)"))
     }
 
     private func strike() throws -> Strike {
-        guard let strike = strikes.randomElement(using: &scene.random) else { throw LabError("no strikes") }
-        let at = Duration.microseconds(history.now)
-        history.note(strike: strike.name)
+        guard let strike = strikes.randomElement(using: &plan) else { throw LabError("no strikes") }
+        let at = history.now
+        scene.beginStrike(seed: plan.next())
         lastStrike = strike.name
         do {
             let text = try strike.act(scene)
             if text.contains("refused") { refusals += 1 }
-            say("\(at.forPeople)  \(strike.name): \(text)")
+            history.note(Mark(mark: strike.name, at: at, nodes: scene.drawn.map(\.name), what: text))
+            say("\(Duration.microseconds(at).forPeople)  \(strike.name): \(text)")
             return strike
         } catch {
             throw LabError("\(strike.name): \(error)")
@@ -193,7 +221,7 @@ public final class Nemesis {
             let unknown = own.count { $0.outcome == .unknown }
             say("\(load.name): \(done) done, \(own.count - done - unknown) refused, \(unknown) unknown")
         }
-        complaints += scene.watch.violations
+        if scene.watch.reigns.isEmpty { complaints.append("the watch for two writers has never written") }
         let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(herd))
         growth.lines.forEach { say($0) }
         complaints += growth.complaints

@@ -8,7 +8,10 @@ final class Scene {
     static let limit: Duration = .seconds(120)
     let herd: Herd
     let watch: SingleWriterWatch
-    var random: SeededRandom
+    /// For the strike at hand.
+    var random = SeededRandom(seed: 0)
+    /// Whom it has drawn, the victim first.
+    private(set) var drawn: [HerdNode] = []
     /// Of each node, with its data and its state. Without loop devices there are none, and disks are left
     /// alone.
     private let disks: [String: HangingDisk]
@@ -17,8 +20,7 @@ final class Scene {
     /// Whose memory is gone since all were whole: of a second one only people could know what went with it.
     private var forgetful: String?
 
-    init(nodes: Int, _ random: SeededRandom) throws {
-        self.random = random
+    init(nodes: Int) throws {
         let settings = ["lease_duration": "2s"]
         herd = try Herd(Herd.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true))
         disks = try HangingDisk.isPossible ? Scene.makeDisks(herd) : [:]
@@ -40,10 +42,17 @@ final class Scene {
 
     var hasDisks: Bool { !disks.isEmpty }
 
+    func beginStrike(seed: UInt64) { (random, drawn) = (SeededRandom(seed: seed), []) }
+
     /// The primary most of the time: there is most to break.
     func victim() -> HerdNode {
-        if random.chance(0.6), let primary { return primary }
-        return herd.nodes[Int.random(in: herd.nodes.indices, using: &random)]
+        if random.chance(0.6), let primary { drawn = [primary] } else { drawn = [shuffled()[0]] }
+        return drawn[0]
+    }
+
+    func shuffled(without spared: HerdNode? = nil) -> [HerdNode] {
+        drawn = herd.nodes.filter { $0.name != spared?.name }.shuffled(using: &random)
+        return drawn
     }
 
     var primary: HerdNode? {
@@ -119,9 +128,12 @@ final class Scene {
     // MARK: Mending
 
     /// Waits until the next loss costs nothing again.
-    func becomeWhole() throws {
-        try herd.until(herd.bearsALoss, within: Scene.limit)
+    @discardableResult
+    func becomeWhole() throws -> ClusterView {
+        // Asked more often, the agents take the processor from the member that is on its way back.
+        let view = try herd.until(herd.bearsALoss, within: Scene.limit, every: .milliseconds(250))
         forgetful = nil
+        return view
     }
 
     /// Cables, disks, stopped and dead programs, a pause.

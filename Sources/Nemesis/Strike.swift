@@ -26,18 +26,18 @@ struct Strike: Sendable {
             try scene.cut(.replication, "has no replication from or to the others")
         },
         Strike(name: "link") { scene in
-            let pair = scene.herd.nodes.shuffled(using: &scene.random).prefix(2).map { $0 }
+            let pair = scene.shuffled()
             try scene.part([pair[0]], from: [pair[1]])
             return "\(pair[0].name) and \(pair[1].name) don't hear each other, the others hear both"
         },
         Strike(name: "halves", leastNodes: 5) { scene in
-            let nodes = scene.herd.nodes.shuffled(using: &scene.random)
+            let nodes = scene.shuffled()
             let few = Array(nodes.prefix(nodes.count / 2))
             try scene.part(few, from: Array(nodes.dropFirst(few.count)))
             return "\(few.map(\.name).joined(separator: " and ")) are cut off together"
         },
         Strike(name: "ring", leastNodes: 5) { scene in
-            let nodes = scene.herd.nodes.shuffled(using: &scene.random)
+            let nodes = scene.shuffled()
             for (index, node) in nodes.enumerated() {
                 let far = nodes[(index + 1)...].enumerated().filter { (1...2).contains($0.offset) }
                 try scene.part([node], from: far.map(\.element))
@@ -139,7 +139,7 @@ struct Strike: Sendable {
             return "all agents and relays make place for their successors"
         },
         Strike(name: "restart-agents") { scene in
-            for node in scene.herd.nodes.shuffled(using: &scene.random) {
+            for node in scene.shuffled() {
                 scene.letDiskGoOn(of: node)
                 if node.agentPID != nil { try node.kill(.agent) }
                 try node.start()
@@ -153,8 +153,7 @@ struct Strike: Sendable {
         Strike(name: "pause") { scene in scene.ask(scene.victim(), "pause") },
         Strike(name: "remove-member") { scene in
             guard let primary = scene.primary else { return "nobody can remove a member" }
-            let others = scene.herd.others(than: primary)
-            let node = others[Int.random(in: others.indices, using: &scene.random)]
+            let node = scene.shuffled(without: primary)[0]
             let told = scene.ask(primary, "member", "remove", node.name)
             if told.contains("refused") { return told }
             try scene.replace(node, keepingData: true)

@@ -258,8 +258,22 @@ final class Agent {
             }
         }
         world.schedule.add(after: guardPatience, for: process) { [self] in
-            if answered < number { feed(.guardLost) }
+            guard answered < number else { return }
+            if guardian.process.isAlive, guardian.process.isPaused {
+                endMuteGuard()
+            } else {
+                feed(.guardLost)
+            }
         }
+    }
+
+    /// As the daemon's `GuardKeeper` does, and Postgres with it: nobody else would end that in time.
+    private func endMuteGuard() {
+        let guardian = machine.guardian
+        world.note(machine, "agent ends a guard that does not answer")
+        guardian.die()
+        while guardian.process.isPaused { world.schedule.resume(guardian.process) }
+        world.schedule.add(after: .milliseconds(300), for: machine.hardware) { guardian.start() }
     }
 
     func hearGuard(_ report: GuardReport) {

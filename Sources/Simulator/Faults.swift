@@ -275,14 +275,7 @@ final class Faults {
         world.note("troubles are over")
         world.network.heal()
         world.clients.calm()
-        for machine in world.machines {
-            machine.diskStalledUntil = world.now
-            machine.repairDisk()
-            machine.endPauses()
-            machine.boot()
-            machine.guardian.start()
-            machine.agent.start()
-        }
+        for machine in world.machines { machine.mend() }
         resumeHerd()
     }
 }

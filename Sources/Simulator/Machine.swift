@@ -129,6 +129,16 @@ final class Machine {
         world.writersMayHaveChanged(self)
     }
 
+    /// Whatever is broken here is whole, and whatever is down is started.
+    func mend() {
+        diskStalledUntil = world.now
+        repairDisk()
+        endPauses()
+        boot()
+        guardian.start()
+        agent.start()
+    }
+
     /// Whatever is stopped goes on.
     func endPauses() {
         clock.resume(at: world.now)

@@ -29,6 +29,19 @@ struct PackageFileTests {
         #expect(verdict.status == 0, "\(verdict.error)")
     }
 
+    @Test("Its nemesis finds the installed programs, and strikes", .requiresRoot, .requiresPostgres)
+    func nemesis() throws {
+        let room = try TemporaryDirectory("nemesis")
+        try Tool.run(["dpkg-deb", "-x", try ThreeMachines.package(into: room.path), room.file("root")])
+        let script = """
+            mount -t overlay -o lowerdir=root/usr:/usr overlay /usr
+            exec /usr/libexec/matriarch/matriarch-nemesis --minutes 0.01 --seed 1 --only isolate
+            """
+        let outcome = try Tool.attempt(
+            ["unshare", "--mount", "sh", "-ec", script], directory: room.path, within: .seconds(400))
+        #expect(outcome.status == 0 && outcome.output.contains("All is well"), "\(outcome)")
+    }
+
     /// That the programs come out the same too is shown by `make reproducible`, which takes minutes.
     @Test("Packed twice it has the same bytes, and lintian finds no error")
     func bytes() throws {
