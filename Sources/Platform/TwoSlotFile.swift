@@ -25,7 +25,7 @@ public struct TwoSlotFile: Sendable {
     private static let format: UInt32 = 1
     private static let headerBytes = 32
 
-    private enum Slot {
+    enum Slot {
         case missing
         case good(payload: [UInt8], sequence: UInt64)
         case bad(String)
@@ -117,7 +117,7 @@ public struct TwoSlotFile: Sendable {
         if case .bad(let reason) = slot { reason } else { nil }
     }
 
-    private static func encode(_ payload: [UInt8], _ sequence: UInt64) -> [UInt8] {
+    static func encode(_ payload: [UInt8], _ sequence: UInt64) -> [UInt8] {
         var bytes = magic + little(format) + little(sequence) + little(UInt64(payload.count))
         bytes += little(CRC32C.checksum([bytes, payload].joined()))
         return bytes + payload
@@ -132,6 +132,10 @@ public struct TwoSlotFile: Sendable {
             if error.code == EFBIG { return .bad("\(path): longer than any state") }
             throw error
         }
+        return decode(bytes, of: path)
+    }
+
+    static func decode(_ bytes: [UInt8], of path: String) -> Slot {
         guard bytes.count >= headerBytes else { return .bad("\(path): only \(bytes.count) bytes, torn") }
         guard bytes.starts(with: magic) else { return .bad("\(path): does not begin as a state file") }
         let header = bytes[..<(headerBytes - 4)]

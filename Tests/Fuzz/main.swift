@@ -1,12 +1,13 @@
+import Consensus
 import FoundationEssentials
 import Glibc
-import Platform
 import Supervision
 
 @testable import Config
 @testable import Control
 @testable import HTTP
 @testable import Peers
+@testable import Platform
 @testable import Proxy
 
 // What strangers, peers and people can have us read. Whatever it is, it must neither crash nor hang nor take
@@ -40,10 +41,39 @@ private func readEnvelope(_ bytes: [UInt8]) {
     }
 }
 
+/// As a file, and as what is in one: no fuzzer guesses a checksum.
 private func readState(_ bytes: [UInt8]) {
+    if case .good(let payload, let sequence) = TwoSlotFile.decode(bytes, of: "state") {
+        expectReturn(bytes, TwoSlotFile.encode(payload, sequence))
+    }
     guard let state = try? JSONDecoder().decode(DurableState.self, from: Data(bytes)) else { return }
     let written = try? JSONEncoder().encode(state)
     expectReturn(state, written.flatMap { try? JSONDecoder().decode(DurableState.self, from: $0) })
+}
+
+/// What each member would make of it, and show of it over HTTP.
+private func readDocument(_ bytes: [UInt8]) {
+    guard let document = try? JSONDecoder().decode(ClusterDocument.self, from: Data(bytes)) else { return }
+    let written = try? JSONEncoder().encode(document)
+    expectReturn(document, written.flatMap { try? JSONDecoder().decode(ClusterDocument.self, from: $0) })
+    for member in document.members.prefix(3) {
+        var state = DurableState(instance: member.instance, member: member.id)
+        state.hard.accepted = Entry(version: Version(term: 1, index: 1), document: document)
+        (state.hard.term, state.hard.committed) = (1, state.hard.accepted)
+        let settings = NodeSettings(
+            member: member, clusterName: document.clusterName, seeds: [], foundersExpected: nil,
+            primaryRegion: member.region, lease: .seconds(5), heartbeat: nil, maximumLagOnFailover: 0,
+            coldStartWait: .zero, stopTimeout: .zero, credentials: document.credentials, agentVersion: "")
+        let now = Instant(nanoseconds: 1)
+        var node = Node(
+            settings: settings, durable: state, promise: nil, sameBoot: true, nonce: 1, seed: 1, now: now)
+        _ = node.step(.tick, at: now)
+        _ = node.explanation(at: now)
+        let report = HTTPReport(status: node.status(at: now))
+        for path in ["/status", "/metrics", "/ui", "/replica", "/cluster"] {
+            _ = Endpoints.find(path)?.answer(report, HTTPRequest(path: path, arguments: [], now: 1))
+        }
+    }
 }
 
 private func readControl(_ bytes: [UInt8]) {
@@ -90,7 +120,7 @@ private func readSettings(_ bytes: [UInt8]) {
 
 private let readers = [
     "peer": readPeer, "envelope": readEnvelope, "state": readState, "control": readControl,
-    "client": readClient, "request": readRequest, "settings": readSettings,
+    "client": readClient, "request": readRequest, "settings": readSettings, "document": readDocument,
 ]
 
 @_silgen_name("LLVMFuzzerRunDriver")
