@@ -61,9 +61,9 @@ lint:                ## formatting, as .swift-format says
 simulate: build      ## the deciding code in a hostile simulated world; SEED=7 traces one, SEEDS=1..5000 runs many
 	nice -n 19 $(BIN)/matriarch-simulate $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-nemesis: build       ## a real herd is broken in ever new ways while clients write; MINUTES=10 SEED=1, as root
+nemesis: build       ## a real herd is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5, as root
 	$(BIN)/matriarch-nemesis $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
-		--history .build/nemesis-$(shell date +%s).jsonl
+		$(if $(NODES),--nodes $(NODES)) --history .build/nemesis-$(shell date +%s).jsonl
 
 soak: build          ## pgbench with a failover each minute: nothing may grow; MINUTES=120, as root
 	$(BIN)/matriarch-nemesis soak --minutes $(or $(MINUTES),120)
@@ -73,13 +73,12 @@ jepsen: build        ## the faults and the workload of Patroni's Jepsen suite, o
 		$(BIN)/matriarch-nemesis --nodes 5 --loads rows --only $$strike \
 		--minutes $(or $(MINUTES),30) --history .build/$$strike-$(shell date +%s).jsonl || exit 1; done
 
-fuzz:                ## what outsiders can say, given to what reads it; SECONDS=600 for each, READERS='peer client'
+fuzz:                ## what outsiders can say, given to what reads it; SECONDS=600 for each, READERS='peer client', KEEP=1
 	@scripts/fuzz $(or $(SECONDS),600) $(READERS)
 
-# XCTest has no tests here, and leaks.
-sanitize: deps       ## all suites without a herd, under the address sanitizer and then the thread sanitizer
-	for kind in address thread; do MATRIARCH_SANITIZE=1 swift test --disable-xctest --scratch-path .build/$$kind --sanitize $$kind \
-		--skip ClusterTests --skip CommandTests --skip PackageTests --skip SimulatorTests || exit 1; done
+sanitize: build      ## the suites and real herds, under the address sanitizer and then the thread sanitizer
+	@scripts/dependencies clients
+	@scripts/sanitize
 
 previous:            ## the programs of an earlier commit (BASE=HEAD~20), for tests of two versions together
 	@rm -rf .build/previous && git worktree prune && git worktree add --force --detach .build/previous $(BASE)

@@ -45,7 +45,7 @@ public final class PlaceWatch: Sendable {
 
     /// Starts the thread; called once.
     public func start() throws(SystemError) {
-        try Thread.start(name: "pg-places") { [self] in run() }
+        try Thread.start(name: "pg-places") { [self] in run() }.detach()
     }
 
     /// Answers everybody and ends the thread.

@@ -33,7 +33,7 @@ public final class PostgresPoller: Sendable {
 
     /// Starts the thread; called once.
     public func start() throws(SystemError) {
-        try Thread.start(name: "pg-poller") { [self] in run() }
+        try Thread.start(name: "pg-poller") { [self] in run() }.detach()
     }
 
     /// Ends the thread after the look that it is at.

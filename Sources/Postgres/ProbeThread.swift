@@ -44,7 +44,7 @@ final class ProbeThread<Finding: Sendable>: Sendable {
                 }
                 _ = bell.takeAll(withinNanoseconds: next - BootClock.now())
             }
-        }
+        }.detach()
     }
 
     /// Ends the thread after the probe that it is at.

@@ -52,7 +52,7 @@ public final class StatisticsSampler: Sendable {
 
     /// Starts the thread, which ends with the process; called once.
     public func start() throws(SystemError) {
-        try Thread.start(name: "pg-statistics") { [self] in run() }
+        try Thread.start(name: "pg-statistics") { [self] in run() }.detach()
     }
 
     private func run() {

@@ -35,7 +35,7 @@ public final class WriteProbe: Sendable {
 
     /// Starts the thread; called once.
     public func start() throws(SystemError) {
-        try Thread.start(name: "pg-write-probe") { [self] in run() }
+        try Thread.start(name: "pg-write-probe") { [self] in run() }.detach()
     }
 
     /// Ends the thread after the probe that it is at.

@@ -42,7 +42,7 @@ final class StateWriter: Sendable {
     }
 
     func start() throws {
-        try Thread.start(name: "state") { self.run() }
+        try Thread.start(name: "state") { self.run() }.detach()
     }
 
     func write(_ state: DurableState, _ token: NodeToken) {

@@ -225,7 +225,8 @@ final class TestAgent: ControlServerDelegate, @unchecked Sendable {
 
     deinit {
         loop.stop()
-        thread?.join()
+        // What was posted last may be who lets go of it.
+        if loop.isCurrent { thread?.detach() } else { thread?.join() }
         server?.stop()
     }
 

@@ -50,6 +50,7 @@ struct EventLoopTests {
         again()
         try Thread.start(name: "poster") { loop.post { loop.stop() } }.join()
         loop.run()
+        loop.dropWhatWaits()
     }
 
     @Test func manyTimersOfWhichMostAreCancelledStillFireInOrder() throws {
