@@ -43,6 +43,8 @@ public final class HerdNode: Sendable {
     public var entrance: Door { door(5432) }
     /// 5433: this node's own Postgres.
     public var database: Door { door(5433) }
+    /// 5434: the nearest standby.
+    public var readers: Door { door(5434) }
 
     private func door(_ port: Int) -> Door {
         Door(node: name, address: eyeAddress, port: port, password: HerdSecrets.operatorPassword)

@@ -52,7 +52,8 @@ public final class Session {
     /// Connects within the limit.
     public init(_ door: Door, within limit: Duration) throws(SessionError) {
         let settings: [(String, String)] = [
-            ("hostaddr", door.address), ("port", String(door.port)), ("user", door.user),
+            (door.address.hasPrefix("/") ? "host" : "hostaddr", door.address), ("port", String(door.port)),
+            ("user", door.user),
             ("password", door.password), ("dbname", door.database), ("sslmode", "disable"),
             ("gssencmode", "disable"), ("application_name", "matriarch-lab"), ("tcp_user_timeout", "5000"),
             ("keepalives_idle", "5"), ("keepalives_interval", "2"), ("keepalives_count", "3"),

@@ -175,7 +175,7 @@ extension Node {
                 "\(names(gone)) may still run, cut off from here: a primary among them takes writes until "
                     + "its lease ends, or while it hears a majority of \(names(document.voters.all))",
                 "who comes back is let in again as a new member; what it alone had written is "
-                    + "set aside in diverged/",
+                    + "set aside in <data_directory>.diverged/",
             ]
         }
         return lines

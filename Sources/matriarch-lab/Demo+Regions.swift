@@ -10,6 +10,7 @@ extension Demo {
         let herd = try Herd(options)
         tell("Matriarch demo: nine nodes on this machine, as if they were in five regions. Three are in scl,")
         tell("where the primary and all votes are, three in ams, one each in atl, ord and syd.")
+        tell("Everything is below \(herd.directory) and goes away at the end.")
         chapter("Starting the agents; they find each other, found a cluster and clone it")
         try herd.start()
         try herd.until(herd.isSettled, within: Demo.patience * 2)
@@ -33,9 +34,11 @@ extension Demo {
 
     private func readInSydney(_ herd: Herd) throws {
         let node = herd.nodes[Demo.regions.count - 1]
-        let session = try Session(node.database, within: .seconds(10))
-        let isReplica = try session.value("select pg_is_in_recovery()") == "t"
-        tell("Reads need not travel: \(node.name) in syd answers them itself (replica: \(isReplica)).")
+        try herd.until("5434 of \(node.name) leads to its own Postgres", within: Demo.patience) {
+            let session = try Session(node.readers, within: .seconds(10))
+            return try session.value("select host(inet_server_addr())") == node.address
+        }
+        tell("Reads need not travel: port 5434 of \(node.name) in syd leads to the replica there.")
     }
 
     private func loseSydney(_ herd: Herd, _ writer: Writer) throws {

@@ -62,8 +62,7 @@ extension RealPostgres {
             try Arena.trial { herd, _ in
                 let primary = try herd.primary()
                 let standbys = herd.others(than: primary)
-                var door = standbys[0].entrance
-                door.port = 5434
+                let door = standbys[0].readers
                 func untilReadsGo(to node: HerdNode) throws {
                     try herd.until("reads go to \(node.name)", within: Arena.patience) {
                         let session = try? Session(door, within: .seconds(5))

@@ -112,11 +112,15 @@ extension RealPostgres {
         func pooled() throws {
             let directory = try TemporaryDirectory("pgbouncer", owner: "postgres")
             let socket = directory.file(".s.PGSQL.6432")
-            let herd = try Arena.makeHerd(settings: ["pgbouncer_socket": socket])
+            // As on machines: only the agent beside it can pause it, and that is not the primary's.
+            let herd = try Arena.makeHerd(settings: ["pgbouncer_socket": "/nowhere/.s.PGSQL.6432"])
+            let beside = herd.nodes[2]
+            try beside.configure(["pgbouncer_socket": socket])
             try herd.start()
             try herd.until(herd.isWhole, within: Arena.patience)
             let old = try herd.primary()
-            let pooler = try PgBouncer(before: herd.others(than: old)[0].entrance, in: directory)
+            try #require(old.name != beside.name)
+            let pooler = try PgBouncer(before: beside.entrance, in: directory)
             try pooler.pgbench(["-i", "-q", "-s", "5"])
             let load = try pooler.start(["-c", "8", "-j", "2", "-T", "15"])
             try herd.until("the load runs") {

@@ -22,8 +22,8 @@ final class LaboratoryProcess {
     }
 
     /// Returns once the demo has written a line with these words.
-    static func startDemo(until words: String) throws -> LaboratoryProcess {
-        let (process, said) = try run(["demo"], until: words)
+    static func startDemo(_ options: String..., until words: String) throws -> LaboratoryProcess {
+        let (process, said) = try run(["demo"] + options, until: words)
         guard let below = said.firstMatch(of: /below (\S+)/)?.output.1 else {
             throw LabError("the demo said no directory: \(said)")
         }
@@ -43,7 +43,7 @@ final class LaboratoryProcess {
         close(ends[1])
         var said = ""
         var piece = [UInt8](repeating: 0, count: 4096)
-        let deadline = Moment.current + .seconds(120)
+        let deadline = Moment.current + .seconds(400)
         while !(said.contains(words) && said.last == "\n") {
             var waiting = pollfd(fd: ends[0], events: Int16(POLLIN), revents: 0)
             let ready = poll(&waiting, 1, 1000)

@@ -123,5 +123,13 @@ extension RealPostgres {
             #expect(victim.processesLeft.isEmpty)
             #expect(victim.sharedMemoryLeft.isEmpty)
         }
+
+        @Test("The demo of regions loses no write and leaves nothing", .requiresPostgres, .requiresHerd)
+        func regionsDemo() throws {
+            try Arena.makeRoom()
+            let demo = try LaboratoryProcess.startDemo("--regions", until: "\n0 of ")
+            #expect(try demo.waitForEnd() == .status(0))
+            #expect(!demo.directoryExists && demo.processesLeft.isEmpty)
+        }
     }
 }

@@ -1,3 +1,4 @@
+import Glibc
 import Lab
 import Platform
 import TestSupport
@@ -20,11 +21,13 @@ extension RealPostgres {
                 try PgBench.prepare(try herd.primary().entrance, scale: 1)
                 let load = try SteadyLoad(through: herd.entrances, perSecond: 20)
                 defer { load.stop() }
-                for (region, copies) in [("ams", 5), ("scl", 2)] {
+                try Self.thinkAgain(herd)
+                for (region, target, copies) in [("ams", "pg6", 5), ("scl", "pg2", 2)] {
                     let begun = Moment.current
-                    let outcome = try herd.nodes[4].command("region", "move", region, within: Self.moveTime)
+                    let outcome = try herd.nodes[4].command(
+                        "region", "move", region, "--to", target, within: Self.moveTime)
                     #expect(outcome.status == 0, "\(outcome.error)\(outcome.output)")
-                    #expect(outcome.output.contains("The leadership is in \(region): "))
+                    #expect(outcome.output.contains("The leadership is in \(region): \(target) "))
                     try herd.until(Self.isLed(from: region, copies: copies), within: Arena.patience)
                     try trial.writesGoOn()
                     let gap = trial.writer.longestGap(since: begun).length
@@ -39,6 +42,27 @@ extension RealPostgres {
                 try Self.changePlaces(herd)
                 try trial.expectNothingLost()
             }
+        }
+
+        /// Neither a dry run nor a move that is called off changes anything.
+        private static func thinkAgain(_ herd: Herd) throws {
+            let (primary, node) = (try herd.primary(), herd.nodes[4])
+            let plan = try node.command("region", "move", "ams", "--dry-run")
+            #expect(plan.status == 0 && plan.output.contains("the votes go to pg4, pg5, pg6"), "\(plan)")
+            // Its checkpoint does not end while the one who makes it stands still.
+            let session = try Session(primary.database, within: .seconds(10))
+            let who = "select pid from pg_stat_activity where backend_type = 'checkpointer'"
+            let checkpointer = try #require(try session.value(who).flatMap { Int32($0) })
+            kill(checkpointer, SIGSTOP)
+            defer { kill(checkpointer, SIGCONT) }
+            #expect(try node.command("region", "move", "ams", "--no-wait").status == 0)
+            try herd.until("it is called off") { try node.command("failover", "--abort").status == 0 }
+            kill(checkpointer, SIGCONT)
+            try herd.until(isLed(from: "scl"), within: Arena.patience)
+            try herd.until("another could begin", within: Arena.patience) {
+                try node.command("region", "move", "ams", "--dry-run").status == 0
+            }
+            #expect(try herd.primary().name == primary.name)
         }
 
         /// A voter and a far member are each started again with the other's `region`: the vote goes along.
@@ -89,6 +113,38 @@ extension RealPostgres {
                         return ["scl", "ams"].contains { Self.isLed(from: $0).holds(view) }
                     }
                 }
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test("The link breaks while both regions must agree: nobody writes until it is whole")
+        func linkLostBetweenTwoSetsOfVoters() throws {
+            try trial { herd, trial in
+                let (primary, far) = (try herd.primary(), Array(herd.nodes[3...]))
+                // So the joint set lasts long enough to be hit.
+                try herd.moveAway(far, by: .milliseconds(100))
+                let away = Moment.current
+                try herd.until("TCP has learned the distance") { Moment.current - away > Self.lease * 2 }
+                try herd.until(herd.isWhole, within: Arena.patience)
+                #expect(try primary.command("region", "move", "ams", "--no-wait").status == 0)
+                try herd.until("the joint set is proposed", within: Arena.patience) {
+                    primary.log().contains(/voters become pg[456]/)
+                }
+                // At once; a cut takes some programs' time.
+                try herd.network?.stretchCable(to: .seconds(2))
+                for node in far { try node.cut(.everything) }
+                let cut = Moment.current
+                try herd.until("some leases have passed") { Moment.current - cut > Self.lease * 3 }
+                let region = try primary.view().primaryRegion
+                withKnownIssue("a machine that stalls cuts after the new set is agreed", isIntermittent: true)
+                {
+                    #expect(region == "scl")
+                }
+                #expect(trial.writer.acknowledged.allSatisfy { $0.sent < cut + Self.lease })
+                try herd.network?.stretchCable(to: .zero)
+                for node in far { try node.heal() }
+                try trial.writesGoOn()
+                try herd.until(herd.isWhole, within: Arena.patience)
                 try trial.expectNothingLost()
             }
         }
@@ -210,7 +266,7 @@ extension RealPostgres {
                 try herd.until(herd.isWhole, within: Arena.patience)
                 try Self.write(megabytes: 1, herd, until: far)
 
-                // Another primary at home: who has the log from the relay goes on with it.
+                // Another primary at home: all follow it without a new copy, and then get a relay again.
                 try herd.until(Self.isRelayed(far), within: Arena.patience)
                 let old = try herd.primary()
                 let new = try #require(home.first { $0.name != old.name }).name

@@ -105,6 +105,24 @@ extension BadInput {
             try lone.herd.destroy()
         }
 
+        @Test("The proxy outlives an agent, but not a change of its settings")
+        func proxySettings() throws {
+            let lone = try LoneNode()
+            try lone.node.start()
+            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            let sockets = try TemporaryDirectory("sockets", owner: "postgres")
+            try lone.node.configure(["proxy_socket_directory": sockets.path, "proxy_hold_limit": "7"])
+            try lone.node.signalAgent(SIGUSR2)
+            var door = lone.node.entrance
+            door.address = sockets.path
+            try lone.herd.until("a client comes in by the socket", within: LoneNode.patience) {
+                (try? Session(door, within: .seconds(5)).value("select 1")) == "1"
+            }
+            let arguments = Processes.arguments(try lone.node.process(.relay).pid).joined(separator: " ")
+            #expect(arguments.contains("--hold-limit 7"))
+            try lone.herd.destroy()
+        }
+
         @Test("SIGUSR2 with a broken settings file: refused, and the old agent goes on")
         func notReplaced() throws {
             let lone = try LoneNode()

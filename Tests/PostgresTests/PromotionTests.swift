@@ -114,7 +114,9 @@ import Testing
                 // By hand: on a slow machine a follow does not wait for the segment.
                 try Gate(site: a.site).open(to: a.upstream(b, timeline: 2), isSparse: true)
                 try a.sql("select pg_reload_conf()")
-                try b.write(1)
+                // Not `write`, which fills the segment.
+                try b.sql("create table flushed ()")
+                try b.sql("checkpoint")
                 let written = try b.position
                 try a.catchUp(with: b)
                 let name = WALNames.segment(start, timeline: 2, segmentBytes: 16 << 20)

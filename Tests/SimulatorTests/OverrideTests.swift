@@ -83,7 +83,6 @@ struct OverrideTests {
         #expect(herd.lostWrites == 0)
     }
 
-    // rows 58 and 59
     // row 59
     @Test func aRegionLeadsWhenThePrimaryRegionIsGone() throws {
         let herd = herd(3)

@@ -160,6 +160,7 @@ import Testing
         #expect(!lines.isEmpty, "\(herd.traceTail)")
         let isWarned = lines.contains { $0.contains("commits will wait for no other copy") }
         #expect(isWarned == (elsewhere == 1), "\(lines)")
+        #expect(lines.contains { $0.contains("fewer than three vote there") }, "\(lines)")
     }
 
     @Test func aRegionThatIsTooFarForTheLeaseIsRefused() throws {
@@ -192,6 +193,28 @@ import Testing
         #expect(isWell != nil, "\(herd.complaint ?? "") \(herd.traceTail)")
         #expect(isLate || herd.primary == old)
         #expect(herd.violation == nil, "\(herd.traceTail)")
+    }
+
+    // row 58
+    @Test(arguments: ["home", "north"])
+    func aLinkThatStaysBrokenWhileBothMustAgreeEndsByAWord(_ region: String) throws {
+        let herd = whole()
+        let old = try #require(herd.primary)
+        herd.moveLeadership(to: "north", target: "e", at: old)
+        // Not only when it is committed: then the new set is on its way, and may arrive.
+        let isProposed = herd.run(within: .seconds(20)) {
+            $0.machine(old).agent.durable.hard.accepted?.document.voters.isJoint == true
+        }
+        #expect(isProposed != nil)
+        herd.cutOff("north")
+        herd.run(for: .seconds(30))
+        #expect(herd.primary == nil, "\(herd.traceTail)")
+        herd.forceQuorum(in: region, at: region == "home" ? old : "e")
+        #expect(herd.run(within: .seconds(60)) { $0.primary != nil } != nil, "\(herd.traceTail)")
+        herd.heal()
+        let isWell = herd.run(within: .seconds(120)) { $0.isWhole && isLed($0, from: region) }
+        #expect(isWell != nil, "\(herd.complaint ?? "") \(herd.traceTail)")
+        #expect(herd.lostWrites == 0 && herd.violation == nil, "\(herd.traceTail)")
     }
 
     /// Whatever is lost at whatever step: once it is back the leadership is whole, in one region, and
