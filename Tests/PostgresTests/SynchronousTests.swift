@@ -267,7 +267,7 @@ private final class BackgroundOrder: Sendable {
                     tell: { _ in }, survey: Survey(site))
                 let outcome = run.outcome(of: order)
                 ended.withLock { $0 = outcome }
-            }
+            }.detach()
         } catch {
             Issue.record("\(error)")
         }
