@@ -113,7 +113,9 @@ extension RealPostgres {
                 try Tool.run(words(1, variables + [SourceTree.root + "/etc/hooks/dns", "role", role]))
             }
             try waitUntil("the server answers") {
-                try Tool.attempt(words(1, ["dig", "+short", "@\(address)", "ns.db.example.com"])).output != ""
+                // dig tells of a refused connection there too.
+                try Tool.attempt(words(1, ["dig", "+short", "@\(address)", "ns.db.example.com"])).output
+                    == "10.77.0.1\n"
             }
             for node in ["10.77.0.2", "10.77.0.3"] {
                 try tell(node, "primary")
