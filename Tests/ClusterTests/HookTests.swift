@@ -113,7 +113,6 @@ extension RealPostgres {
                 try Tool.run(words(1, variables + [SourceTree.root + "/etc/hooks/dns", "role", role]))
             }
             try waitUntil("the server answers") {
-                // dig tells of a refused connection there too.
                 try Tool.attempt(words(1, ["dig", "+short", "@\(address)", "ns.db.example.com"])).output
                     == "10.77.0.1\n"
             }
