@@ -56,6 +56,8 @@ extension OrderRun {
         defer { try? Files.removeDurably(passwords) }
         var environment = PostgresSite.plainEnvironment
         environment["PGPASSFILE"] = passwords
+        // The source would compile pg_rewind's question for its files: 400 ms, for an answer that takes 8.
+        environment["PGOPTIONS"] = "-c jit=off"
         let child = try ChildProcess.spawn(
             executable: site.program(program), arguments: arguments, environment: environment,
             standardOutput: .discard, standardError: .capture(limit: Self.captureBytes),

@@ -41,6 +41,19 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func theSourceCompilesNothingForARewind() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split()
+                let source = split.b
+                // Whatever is compiled leaves a file in the data directory.
+                _ = try source.sql("alter role all set jit_dump_bitcode = on")
+                try split.a.perform(.rewind(split.plan))
+                #expect(try Files.list(source.site.dataDirectory).filter { $0.hasSuffix(".bc") } == [])
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func missingWALFromBeforeTheForkComesFromAnotherMember() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
