@@ -82,6 +82,7 @@ import Testing
                 try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 5)))
                 try a.perform(.follow(a.upstream(b, timeline: 5)))
                 try b.write(2)
+                let written = try b.position
                 for standby in [a, c] {
                     try standby.catchUp(with: b)
                     #expect(standby.report.position?.timeline == 5)
@@ -89,7 +90,9 @@ import Testing
                 }
                 // What is frozen now is known to be on the new timeline, and a restart knows it too.
                 let frozen = try #require(try c.perform(.freeze).settled)
-                #expect(frozen == Position(timeline: 5, lsn: try b.position))
+                #expect(frozen.timeline == 5)
+                // A primary writes records of its own accord, too.
+                #expect((written...(try b.position)).contains(frozen.lsn))
                 try c.kill()
                 try c.perform(.startStandby(c.configuration(asPrimary: false, timeline: 5)))
                 #expect(try c.awaitSettled() == frozen)
