@@ -43,6 +43,7 @@ demo-regions: build  ## nine nodes in five regions on this machine: the leadersh
 # An optimised build keeps one core busy; the fuzzer, which has a build of its own, gets the other.
 test: deps lint      ## everything that CI runs: style, all suites (as root: the cluster suite too), simulation
 	@scripts/dependencies clients
+	@scripts/vip-manager || echo "vip-manager can't be had: its test is skipped"
 	$(MAKE) --jobs=2 --output-sync build fuzz SECONDS=3
 	swift test --skip ClusterTests --skip CommandTests --skip PackageTests --skip SimulatorTests
 	swift test --skip-build --filter SimulatorTests
