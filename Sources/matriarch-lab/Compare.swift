@@ -131,15 +131,15 @@ struct Compare {
                 }
                 let present = try cluster ?? entry.make()
                 let finding = try measure(fault, present)
-                findings.append(finding?.text ?? "not measured")
-                cluster = finding?.isWhole == false ? nil : present
+                findings.append(finding.text)
+                cluster = finding.isWhole ? present : nil
                 say("\(entry.name), \(fault.name): \(findings.last ?? "")")
             }
             return findings.joined(separator: "; ")
         }
     }
 
-    private func measure(_ fault: Fault, _ cluster: any Contestant) throws -> Finding? {
+    private func measure(_ fault: Fault, _ cluster: any Contestant) throws -> Finding {
         let old: Int
         do { old = try whole(cluster, within: Compare.patience) } catch {
             throw LabError("\(error)\n\(cluster.lastWords)")
@@ -150,10 +150,7 @@ struct Compare {
         defer { writer.stop() }
         try until("the writer writes", within: .seconds(10)) { writer.count > 200 }
         let start = Moment.current
-        do { try fault.strike(cluster, old) } catch {
-            say("\(fault.name): \(error)")
-            return nil
-        }
+        try fault.strike(cluster, old)
         let away = wait(for: fault, writer, cluster.doors[old].node, since: start)
         let staysPrimary = writer.acknowledged.last.map { .current - $0.at < .seconds(1) } ?? false
         pause(Compare.apart)

@@ -158,6 +158,21 @@ final class RepmgrCluster: Rival {
                 machine.postgresBin + "/repmgrd", "-f", machine.directory + "/repmgr.conf",
                 "--daemonize=false")
         }
+        try startSSH()
+    }
+
+    private func startSSH() throws {
+        let first = machines.all[0]
+        try first.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "key")
+        for machine in machines.all {
+            if machine !== first {
+                try machine.run("cp", "-p", first.directory + "/key", first.directory + "/key.pub", ".")
+            }
+            try machine.write(
+                try benchmarkFile("compare/sshd_config"),
+                ["ADDRESS": machine.address, "DIRECTORY": machine.directory], to: "sshd_config")
+            try machine.serve("/usr/sbin/sshd", "-D", "-e", "-f", machine.directory + "/sshd_config")
+        }
     }
 
     private func found(on machine: BareMachine) throws {
@@ -205,6 +220,7 @@ final class RepmgrCluster: Rival {
     }
 
     func switchOver(from member: Int) throws {
-        throw LabError("needs ssh between the machines")
+        let successor = machines.all[(member + 1) % machines.all.count]
+        try repmgr(successor, "standby", "switchover", "--siblings-follow")
     }
 }
