@@ -44,6 +44,13 @@ struct TimelineHistory: Hashable {
         var left: LSN
     }
 
+    /// Where one timeline goes on from another.
+    struct Fork: Hashable {
+        var parent: Timeline
+        var child: Timeline
+        var lsn: LSN
+    }
+
     /// Oldest first. Empty in a placeholder.
     var branches: [Branch]
 
@@ -67,6 +74,13 @@ struct TimelineHistory: Hashable {
     }
 
     func left(_ timeline: Timeline) -> LSN? { branches.first { $0.timeline == timeline }?.left }
+
+    /// - Parameter own: the timeline whose history this is.
+    func forks(leadingTo own: Timeline) -> [Fork] {
+        zip(branches, branches.dropFirst().map(\.timeline) + [own]).map {
+            Fork(parent: $0.timeline, child: $1, lsn: $0.left)
+        }
+    }
 }
 
 /// The directory pg_wal, as far as timelines are concerned (docs/internals/postgres.md).
@@ -128,18 +142,11 @@ struct WALDirectory {
         for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil
     ) throws(SystemError) -> [Timeline] {
         let own = control.timeline
-        var newest = own
-        // Who was writing replays its own log to its own end first: what it wrote past a branch must show.
-        if control.wasRecovering {
-            for candidate in try historyTimelines() where candidate > own && candidate <= limit ?? .max {
-                guard let history = history(candidate), let left = history.left(own),
-                    left >= control.position.lsn,
-                    holdsParents(of: candidate, history, segmentBytes: control.segmentBytes),
-                    known?.contains(candidate) ?? true
-                else { continue }
-                newest = candidate
-            }
+        let allowed = try historyTimelines().filter {
+            $0 > own && $0 <= limit ?? .max && known?.contains($0) ?? true
         }
+        // Who was writing replays its own log to its own end first: what it wrote past a branch must show.
+        let newest = control.wasRecovering ? newestThatGoesOn(from: control, among: allowed) ?? own : own
         let strangers = try removeHistories { timeline in
             timeline > newest
                 || (timeline > own && known?.contains(timeline) == false && history(timeline)?.start != nil)
@@ -152,22 +159,33 @@ struct WALDirectory {
         return strangers
     }
 
-    /// Whether no segment in which a branch begins holds less of the parent than the parent's own.
+    /// The last of `candidates` that leads on from where the log is, with nothing missing on the way.
+    private func newestThatGoesOn(from control: ControlData, among candidates: [Timeline]) -> Timeline? {
+        // Timelines share their past, and a verdict may take the reading of two segments.
+        var verdicts: [TimelineHistory.Fork: Bool] = [:]
+        return candidates.last { candidate in
+            guard let history = history(candidate), let left = history.left(control.timeline),
+                left >= control.position.lsn
+            else { return false }
+            return history.forks(leadingTo: candidate).allSatisfy { fork in
+                let verdict = verdicts[fork] ?? holdsParent(at: fork, segmentBytes: control.segmentBytes)
+                verdicts[fork] = verdict
+                return verdict
+            }
+        }
+    }
+
+    /// Whether the segment in which a branch begins holds no less of the parent than the parent's own.
     ///
     /// A walreceiver fills the first segment of a new timeline from the segment's beginning, though the
     /// branch begins further on. Cut early and restarted, Postgres reads the newer file, misses what the
     /// older one holds, and either refuses to start or takes the log to end before what was acknowledged.
-    private func holdsParents(
-        of timeline: Timeline, _ history: TimelineHistory, segmentBytes: UInt64
-    ) -> Bool {
-        let children = history.branches.dropFirst().map(\.timeline) + [timeline]
-        return zip(history.branches, children).allSatisfy { parent, child in
-            func file(_ timeline: Timeline) -> String {
-                path + "/" + WALNames.segment(parent.left, timeline: timeline, segmentBytes: segmentBytes)
-            }
-            guard Files.exists(file(parent.timeline)), Files.exists(file(child)) else { return true }
-            return Self.agree(file(parent.timeline), file(child), upTo: parent.left.bytes % segmentBytes)
+    private func holdsParent(at fork: TimelineHistory.Fork, segmentBytes: UInt64) -> Bool {
+        func file(_ timeline: Timeline) -> String {
+            path + "/" + WALNames.segment(fork.lsn, timeline: timeline, segmentBytes: segmentBytes)
         }
+        guard Files.exists(file(fork.parent)), Files.exists(file(fork.child)) else { return true }
+        return Self.agree(file(fork.parent), file(fork.child), upTo: fork.lsn.bytes % segmentBytes)
     }
 
     private static func agree(_ one: String, _ other: String, upTo end: UInt64) -> Bool {

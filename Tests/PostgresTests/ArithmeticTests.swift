@@ -170,6 +170,34 @@ import Testing
         #expect(try left("1234", parent: "12345678") == [])
     }
 
+    /// - Parameter isCut: timeline 11 holds less of timeline 10 than that does.
+    @Test(.enabled(if: Files.exists(Self.readCounts), "the kernel does not count"), arguments: [false, true])
+    func aStartReadsEachBranchOnceHoweverManyTimelinesThereAre(isCut: Bool) throws {
+        let directory = try TemporaryDirectory("wal")
+        let wal = WALDirectory(directory.path)
+        let (newest, shared): (Timeline, Int) = (20, 100_000)
+        let fork = LSN(0x500_0000 + UInt64(shared))
+        var history = ""
+        for timeline in 1...newest {
+            let content = String(repeating: isCut && timeline > 10 ? "y" : "x", count: shared)
+            let name = WALNames.segment(fork, timeline: timeline, segmentBytes: Self.segment)
+            try directory.write(content, to: "pg_wal/" + name)
+            if timeline > 1 { try directory.write(history, to: "pg_wal/" + WALNames.history(timeline)) }
+            history += "\(timeline)\t\(fork)\tx\n"
+        }
+        let standby = try control("in archive recovery", timeline: 1, checkpoint: "0/4000000")
+        let before = try bytesRead()
+        _ = try wal.sanitize(for: standby, limit: newest)
+        #expect(try bytesRead() - before < 2 * shared * Int(newest))
+        #expect(try wal.historyTimelines() == Array(2...(isCut ? 10 : newest)))
+    }
+
+    private static let readCounts = "/proc/thread-self/io"
+
+    private func bytesRead() throws -> Int {
+        try #require(try Files.readText(Self.readCounts).firstMatch(of: /rchar: (\d+)/).flatMap { Int($0.1) })
+    }
+
     @Test func aReservationFillsTheNumbersBelowAndFreesTheOneMeant() throws {
         let directory = try TemporaryDirectory("wal")
         let wal = WALDirectory(directory.path)
