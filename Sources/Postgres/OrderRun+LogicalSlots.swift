@@ -205,13 +205,10 @@ extension OrderRun {
     }
 
     private func file(_ path: String, _ session: Session, limit: Int) throws -> [UInt8]? {
-        let text = try session.query(
-            "select encode(pg_read_binary_file($1, 0, $2, true), 'hex')", [path, String(limit)],
-            until: Deadline.after(Self.sourcePatience)
-        ).value
-        guard let text else { return nil }
-        var bytes: [UInt8] = []
-        WALFetcher.decode(text, into: &bytes)
+        let bytes = try session.bytes(
+            "select pg_read_binary_file($1, 0, $2, true)", [path, String(limit)],
+            until: Deadline.after(Self.sourcePatience))
+        guard let bytes else { return nil }
         guard bytes.count < limit else { throw PostgresError.refused("reading \(path)", "it is too long") }
         return bytes
     }

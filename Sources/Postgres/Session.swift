@@ -58,10 +58,20 @@ final class Session {
     func query(
         _ statement: String, _ values: [String?] = [], until deadline: Int64
     ) throws(PostgresError) -> Rows {
-        let sent = withCStrings(values) { pointers in
-            PQsendQueryParams(connection, statement, Int32(values.count), nil, pointers, nil, nil, 0)
+        try answer(to: statement, sent: send(statement, values, isBinary: false), until: deadline)
+    }
+
+    /// Runs one statement whose answer is one `bytea`; nil for NULL.
+    func bytes(
+        _ statement: String, _ values: [String?], until deadline: Int64
+    ) throws(PostgresError) -> [UInt8]? {
+        var bytes: [UInt8]?
+        try receive(statement, sent: send(statement, values, isBinary: true), until: deadline) { result in
+            guard PQntuples(result) > 0, PQgetisnull(result, 0, 0) == 0 else { return }
+            let count = Int(PQgetlength(result, 0, 0))
+            bytes = Array(UnsafeRawBufferPointer(start: PQgetvalue(result, 0, 0), count: count))
         }
-        return try answer(to: statement, sent: sent, until: deadline)
+        return bytes
     }
 
     /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
@@ -98,9 +108,26 @@ final class Session {
 
     // MARK: the work
 
+    /// - Parameter isBinary: of the answer; the values are text.
+    private func send(_ statement: String, _ values: [String?], isBinary: Bool) -> Int32 {
+        withCStrings(values) { pointers in
+            PQsendQueryParams(
+                connection, statement, Int32(values.count), nil, pointers, nil, nil, isBinary ? 1 : 0)
+        }
+    }
+
     private func answer(
         to statement: String, sent: Int32, until deadline: Int64
     ) throws(PostgresError) -> Rows {
+        var rows = Rows()
+        try receive(statement, sent: sent, until: deadline) { rows = Self.rows(of: $0) }
+        return rows
+    }
+
+    /// - Parameter take: is shown a result with rows, which is gone afterwards.
+    private func receive(
+        _ statement: String, sent: Int32, until deadline: Int64, take: (OpaquePointer) -> Void
+    ) throws(PostgresError) {
         // Put into words only when it fails: the poller asks every second, for ever.
         var doing: String {
             "'\(statement.split(whereSeparator: \.isWhitespace).joined(separator: " ").prefix(80))'"
@@ -113,7 +140,6 @@ final class Session {
             guard wait(for: Int16(POLLIN | POLLOUT), until: deadline) else { throw broken(.timedOut, doing) }
             guard PQconsumeInput(connection) == 1 else { throw broken(.lost, doing) }
         }
-        var rows = Rows()
         var failure: PostgresError?
         while true {
             while PQisBusy(connection) == 1 {
@@ -123,7 +149,7 @@ final class Session {
             guard let result = PQgetResult(connection) else { break }
             defer { PQclear(result) }
             switch PQresultStatus(result) {
-            case PGRES_TUPLES_OK: rows = Self.rows(of: result)
+            case PGRES_TUPLES_OK: take(result)
             case PGRES_COMMAND_OK, PGRES_EMPTY_QUERY: break
             default: failure = error(of: result, doing)
             }
@@ -132,7 +158,6 @@ final class Session {
             if PQstatus(connection) == CONNECTION_BAD { isBroken = true }
             throw failure
         }
-        return rows
     }
 
     private static func rows(of result: OpaquePointer) -> Rows {

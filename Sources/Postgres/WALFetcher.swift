@@ -63,30 +63,14 @@ struct WALFetcher {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(Int(segmentBytes))
         while UInt64(bytes.count) < segmentBytes {
-            let text = try session.query(
-                "select encode(pg_read_binary_file($1, $2, $3, false), 'hex')",
+            let piece = try session.bytes(
+                "select pg_read_binary_file($1, $2, $3, false)",
                 ["pg_wal/" + name, String(bytes.count), String(Self.pieceBytes)],
-                until: Deadline.after(Self.patience)
-            ).value
-            guard let text, !text.isEmpty else { break }
-            Self.decode(text, into: &bytes)
+                until: Deadline.after(Self.patience))
+            guard let piece, !piece.isEmpty else { break }
+            bytes += piece
         }
         return bytes
-    }
-
-    /// Hexadecimal digits.
-    static func decode(_ text: String, into bytes: inout [UInt8]) {
-        var high: UInt8?
-        for digit in text.utf8 where digit != UInt8(ascii: "\n") {
-            let value =
-                digit <= UInt8(ascii: "9") ? digit - UInt8(ascii: "0") : digit - UInt8(ascii: "a") + 10
-            if let first = high {
-                bytes.append(first << 4 | value)
-                high = nil
-            } else {
-                high = value
-            }
-        }
     }
 
     /// The header of the first page names the place, the system and the size (access/xlog_internal.h): a file
