@@ -197,7 +197,7 @@ extension Node {
     }
 
     var seekingReason: String {
-        if let joinRefusal { return joinRefusal }
+        if let joinRefusal { return joinRefusal.reason }
         if let grant {
             let missing = missingGrants(grant)
             if missing.isEmpty, grant.proposer == me { return "writing the new cluster down" }
@@ -311,10 +311,14 @@ extension Node {
     mutating func takeJoinAnswer(_ answer: JoinAnswer, from sender: Sender) {
         guard myRecord == nil || hasMoved else { return }
         clusterHeardAt = now
-        if joinRefusal != answer.refusal, let refusal = answer.refusal {
-            record(.init("join-refused", .alarm, "\(sender.member) refuses to let this node in: \(refusal)"))
+        if let reason = answer.refusal {
+            let text = "\(sender.member) refuses to let this node in: \(reason)"
+            if joinRefusal?.reason != reason { record(.init("join-refused", .alarm, text)) }
+            joinRefusal = (reason, sender.member)
+        } else if joinRefusal?.by == sender.member {
+            // Only who refused takes it back: whoever does not lead refuses nobody.
+            joinRefusal = nil
         }
-        joinRefusal = answer.refusal
         guard let host = answer.leaderAddress, let port = answer.leaderPeerPort else { return }
         let hint = PeerAddress(member: nil, host: host, port: port)
         guard !hintedPeers.contains(hint) else { return }

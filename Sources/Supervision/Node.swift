@@ -54,7 +54,8 @@ public struct Node: Sendable {
     var overthrownTerm: Term = 0
     var hintedPeers: [PeerAddress] = []
     var toldLeftBehindAt: Instant?
-    var joinRefusal: String?
+    /// Why this node is not let in, and who said so.
+    var joinRefusal: (reason: String, by: MemberID)?
     /// When a member of a cluster last answered whoever asked to be let in.
     var clusterHeardAt: Instant?
     var grants: [MemberID] = []

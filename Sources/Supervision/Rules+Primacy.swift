@@ -14,7 +14,7 @@ extension Rule {
         Rule(
             name: "not-a-member", why: "Who is not in the document follows nobody and touches nothing.",
             applies: { !$0.isInCluster },
-            action: { .wait($0.joinRefusal ?? "asking to be let in") }),
+            action: { .wait($0.joinRefusal?.reason ?? "asking to be let in") }),
         Rule(
             name: "unusable-data", why: "A data directory that can't be used needs a person.",
             applies: { $0.postgres?.unusable != nil && !$0.isAlive && !$0.isLeader },

@@ -69,6 +69,19 @@ import Testing
         #expect(herd.violation == nil, "\(herd.traceTail)")
     }
 
+    /// It asks everybody, and only the leader refuses: the others point to the leader.
+    @Test func whoIsRefusedSaysSoOnceAndStaysWithIt() throws {
+        let herd = whole(3)
+        let primary = try #require(herd.primary)
+        let gone = try #require(voters(herd).last { $0 != primary })
+        herd.ask(.removeMember(gone), of: primary)
+        #expect(herd.run(within: .seconds(30)) { $0.document?.member(gone) == nil } != nil)
+        func isRefused(_ herd: Herd) -> Bool { herd.reason(gone)?.contains("was removed") == true }
+        #expect(herd.run(within: .seconds(30), until: isRefused) != nil)
+        #expect(herd.run(within: .seconds(30)) { !isRefused($0) } == nil)
+        #expect(!herd.traceTail.contains("event join-refused"))
+    }
+
     /// Nobody elects the removed: two of three leave one after the other, and together they are a majority of
     /// the voters that they once knew.
     @Test func theRemovedElectNobodyAmongThemselves() throws {
