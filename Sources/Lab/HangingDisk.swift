@@ -49,6 +49,9 @@ public struct HangingDisk: Sendable {
         try Registry.whileOpen { _ = try Tool.run(["fsfreeze", "--freeze", path]) }
     }
 
+    /// All that was done here so far outlasts a loss of power.
+    public func flush() throws { try Tool.run(["sync", "--file-system", path]) }
+
     /// The power is gone: what was written and not synced is lost.
     public func losePower() throws {
         if clinux_shut_down_filesystem(path) != 0 { throw LabError("shutting \(path) down: \(errorText())") }

@@ -90,6 +90,8 @@ final class Scene {
             }
         }
         if hasDisks { try node.makeDirectory(onVolume: "state") } else { try node.eraseEverything() }
+        // Or the next loss of power would bring the old machine back.
+        try disks[node.name]?.flush()
     }
 
     func hangDisk(of node: HerdNode) throws {
