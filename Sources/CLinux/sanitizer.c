@@ -1,7 +1,15 @@
-// Swift's Mutex waits in its runtime library, which the thread sanitizer can't see into: whatever a lock guards that
-// somebody had to wait for would be reported as a race. So under the sanitizer, and only there, it waits here.
+// What the sanitizers need to judge rightly; nothing of it is in any other build.
 #include "CLinux.h"
 
+// An object that is referred to weakly gets a side table, whose address it keeps shifted: the search for leaks finds no
+// pointer to it. An object that is really lost is still reported, as itself.
+#if __has_feature(address_sanitizer)
+const char *__lsan_default_suppressions(void);
+const char *__lsan_default_suppressions(void) { return "leak:formWeakReference\n"; }
+#endif
+
+// Swift's Mutex waits in its runtime library, which the thread sanitizer can't see into: whatever a lock guards that
+// somebody had to wait for would be reported as a race. So it waits here.
 #if __has_feature(thread_sanitizer)
 #include <stdatomic.h>
 #include <stdint.h>
