@@ -77,9 +77,13 @@ final class Scene {
         fullDisks.remove(node.name)
     }
 
+    func requireReplaceable(_ node: HerdNode) throws {
+        if let forgetful, forgetful != node.name { throw LabError("\(forgetful) was lost already") }
+    }
+
     /// A new machine of the same name and address, perhaps with the old one's data.
     func replace(_ node: HerdNode, keepingData: Bool = false) throws {
-        if let forgetful, forgetful != node.name { throw LabError("\(forgetful) was lost already") }
+        try requireReplaceable(node)
         forgetful = node.name
         try losePower(of: node)
         let volume = hasDisks ? node.ownVolume : node.directory

@@ -154,6 +154,8 @@ struct Strike: Sendable {
         Strike(name: "remove-member") { scene in
             guard let primary = scene.primary else { return "nobody can remove a member" }
             let node = scene.shuffled(without: primary)[0]
+            // A removed member comes back only as a new one.
+            try scene.requireReplaceable(node)
             let told = scene.ask(primary, "member", "remove", node.name)
             if told.contains("refused") { return told }
             try scene.replace(node, keepingData: true)
