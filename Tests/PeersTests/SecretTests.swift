@@ -1,21 +1,15 @@
 import Glibc
 import Platform
+import TestSupport
 import Testing
 
 @testable import Peers
 
 @Suite final class SecretTests {
-    private let directory: String
+    private let room: TemporaryDirectory
+    private var directory: String { room.path }
 
-    init() throws {
-        var template = Array("/tmp/matriarch-secret-XXXXXX".utf8CString)
-        directory = try #require(mkdtemp(&template).map { String(cString: $0) })
-    }
-
-    deinit {
-        for name in (try? Files.list(directory)) ?? [] { unlink("\(directory)/\(name)") }
-        rmdir(directory)
-    }
+    init() throws { room = try TemporaryDirectory("secret") }
 
     private func file(_ content: String, mode: mode_t = 0o600) throws -> String {
         let path = "\(directory)/secret"
