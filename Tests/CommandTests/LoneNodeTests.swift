@@ -90,7 +90,8 @@ extension BadInput {
 
         @Test("SIGUSR2: another agent, the same Postgres, and a session through the proxy that goes on")
         func replacedAgent() throws {
-            let lone = try LoneNode()
+            // The new agent must be up within the lease, also under a sanitizer on a busy machine.
+            let lone = try LoneNode(lease: "5s")
             try lone.node.start()
             try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
             let held = try Session(lone.node.entrance, within: .seconds(5))

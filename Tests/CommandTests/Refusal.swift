@@ -9,9 +9,10 @@ struct LoneNode {
     let herd: Herd
     var node: HerdNode { herd.nodes[0] }
 
-    init() throws {
+    /// - Parameter lease: short, because an agent waits one out after each start.
+    init(lease: String = "1s") throws {
         herd = try Herd(
-            Herd.Options(nodes: 1, placement: .loopback, settings: ["lease_duration": "1s"]),
+            Herd.Options(nodes: 1, placement: .loopback, settings: ["lease_duration": lease]),
             programs: Programs(directory: BuiltPrograms.directory))
     }
 

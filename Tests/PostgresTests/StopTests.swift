@@ -22,6 +22,10 @@ import Testing
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
                 try b.join(a)
                 try c.join(a)
+                // Or on a slow machine Postgres gives up on the frozen standby before the stop does.
+                try a.sql("alter system set wal_sender_timeout = 0")
+                try a.sql("select pg_reload_conf()")
+                _ = try waitFor("it is read") { try a.sql("show wal_sender_timeout") == "0" ? true : nil }
                 try a.write(1)
                 let command = try waitFor("the archive command hangs") { try a.archiveCommand() }
                 let receiver = try #require(try Postmaster.find(c.site)?.walReceivers().first)
