@@ -45,6 +45,23 @@ import Testing
         expect(lists(read, sent: sent, found: found), complaint)
     }
 
+    /// 2 was never acknowledged and is gone; only a session that ended with its writer's may have seen it.
+    @Test(arguments: [
+        ([1, 2], 50, Deed.Outcome.unknown, ""), ([1, 2], 50, .done, "ORDER"),
+        ([1, 2], 2_000_000, .unknown, "ORDER"), ([7, 2], 50, .unknown, "ORDER"), ([2], 50, .unknown, "OLD"),
+    ])
+    func aDyingServerMayShowACommitThatWaited(
+        _ read: [Int], _ at: Int, _ next: Deed.Outcome, _ complaint: String
+    ) {
+        let deeds = [
+            Deed("a", .append, key: 1, number: 1, seen: [1], .done, sent: 0, answered: 10),
+            Deed("a", .append, key: 1, number: 2, .unknown, sent: 20, answered: 40),
+            Deed("b", .read, key: 1, seen: read, .done, sent: 30, answered: at),
+            Deed("b", .read, key: 2, next, sent: at + 1, answered: at + 2),
+        ]
+        expect(Judges.lists(deeds, found: [1: [1]]), complaint)
+    }
+
     private func expect(
         _ complaints: [String], _ wanted: String, sourceLocation: SourceLocation = #_sourceLocation
     ) {
