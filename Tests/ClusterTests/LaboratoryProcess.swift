@@ -12,6 +12,8 @@ final class LaboratoryProcess {
     private let directory: String
     private let tag: String
     private let memory: SharedMemory
+    /// Unused while the laboratory lived: left by older processes whose numbers its own have now.
+    private let oldSegments: [Int32]
     private var reading: Int32
 
     static func start() throws -> LaboratoryProcess {
@@ -64,6 +66,7 @@ final class LaboratoryProcess {
         var memory = SharedMemory()
         memory.note(Processes.belonging(to: Processes.Marks(directory: directory)))
         self.memory = memory
+        oldSegments = memory.left.segments
     }
 
     deinit { stopReading() }
@@ -83,7 +86,9 @@ final class LaboratoryProcess {
 
     var directoryExists: Bool { FileManager.default.fileExists(atPath: directory) }
     var processesLeft: [Int32] { Processes.belonging(to: Processes.Marks(directory: directory)).map(\.pid) }
-    var sharedMemoryLeft: [String] { memory.left.files + memory.left.segments.map { "segment \($0)" } }
+    var sharedMemoryLeft: [String] {
+        memory.left.files + memory.left.segments.filter { !oldSegments.contains($0) }.map { "segment \($0)" }
+    }
     var namespacesLeft: [String] {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: "/run/netns")) ?? []
         return names.filter { $0.hasPrefix(tag) }
