@@ -24,10 +24,15 @@ extension RealPostgres {
                 try Self.thinkAgain(herd)
                 for (region, target, copies) in [("ams", "pg6", 5), ("scl", "pg2", 2)] {
                     let begun = Moment.current
-                    let outcome = try herd.nodes[4].command(
-                        "region", "move", region, "--to", target, within: Self.moveTime)
-                    #expect(outcome.status == 0, "\(outcome.error)\(outcome.output)")
-                    #expect(outcome.output.contains("The leadership is in \(region): \(target) "))
+                    // After a move that was called off, a member changes back to its relay for a moment.
+                    try herd.until("\(target) streams", within: Arena.patience) {
+                        let outcome = try herd.nodes[4].command(
+                            "region", "move", region, "--to", target, within: Self.moveTime)
+                        if outcome.error.contains("\(target) is not streaming") { return false }
+                        #expect(outcome.status == 0, "\(outcome.error)\(outcome.output)")
+                        #expect(outcome.output.contains("The leadership is in \(region): \(target) "))
+                        return true
+                    }
                     try herd.until(Self.isLed(from: region, copies: copies), within: Arena.patience)
                     try trial.writesGoOn()
                     let gap = trial.writer.longestGap(since: begun).length
