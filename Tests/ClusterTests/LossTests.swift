@@ -67,7 +67,10 @@ extension RealPostgres {
                 try primary.kill(.postmaster)
                 try trial.writesGoOn()
                 #expect(try herd.primary().name != primary.name)
-                #expect(trial.writer.longestGap(since: fault).length < Arena.lease * 2)
+                // The time of a sanitized agent says nothing of the one that is shipped.
+                if getenv("MATRIARCH_SANITIZE") == nil {
+                    #expect(trial.writer.longestGap(since: fault).length < Arena.lease * 2)
+                }
                 try herd.until(.replica(primary.name), within: Arena.patience)
                 try trial.expectNothingLost()
             }

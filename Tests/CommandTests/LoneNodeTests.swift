@@ -119,8 +119,11 @@ extension BadInput {
             try lone.herd.until("a client comes in by the socket", within: LoneNode.patience) {
                 (try? Session(door, within: .seconds(5)).value("select 1")) == "1"
             }
-            let arguments = Processes.arguments(try lone.node.process(.relay).pid).joined(separator: " ")
-            #expect(arguments.contains("--hold-limit 7"))
+            // The old one gives up its ports before its process ends.
+            try lone.herd.until("only the new proxy runs", within: LoneNode.patience) {
+                guard let proxy = try? lone.node.process(.relay) else { return false }
+                return Processes.arguments(proxy.pid).joined(separator: " ").contains("--hold-limit 7")
+            }
             try lone.herd.destroy()
         }
 
