@@ -17,6 +17,8 @@ public struct Configuration: Hashable, Sendable {
     public var tlsCAFile: String?
     public var tlsCAKeyFile: String?
     public var replicationCertificates = CertificateUse.off
+    public var tls = Switch.on
+    public var tlsNames: [String] = []
 
     // This node
     public var nodeName = ""

@@ -219,9 +219,10 @@ extension SettingKind where Value == [PeerAddress] {
 }
 
 extension SettingKind where Value == [String] {
-    static func names(_ what: String) -> Self {
-        let one = SettingKind<String>.name(what)
-        return SettingKind(
+    static func names(_ what: String) -> Self { list(of: .name(what)) }
+
+    static func list(of one: SettingKind<String>) -> Self {
+        SettingKind(
             allowed: "\(one.allowed), separated by commas",
             parse: { (text) throws(Refusal) -> [String] in
                 var names: [String] = []

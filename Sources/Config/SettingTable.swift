@@ -70,6 +70,19 @@ extension Setting {
                 tls_key_file: this node then issues its own certificate, and a new one each week.
                 """),
         Setting(
+            "tls", \.tls, .choice, in: .cluster, change: .shared,
+            help: """
+                'on': clients are offered TLS, and replication uses it, verified both ways. The agents issue \
+                and renew the certificates. A cluster that release 0.2 began has 'off' until it is set.
+                """),
+        Setting(
+            "tls_names", \.tlsNames, .list(of: .host), in: .cluster, change: .shared,
+            example: "db.example.com, 10.0.0.100",
+            help: """
+                Further names and addresses by which clients call any node. The certificates hold all \
+                members' addresses anyway.
+                """),
+        Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
                 'require': WAL streaming and base backups use TLS only, and the client must present a \

@@ -101,7 +101,9 @@ public enum CommandTable {
         CommandFlag("help", help: "print this help"),
     ]
 
-    public static let all = cluster + membership + care + settings + accounts + tools
+    public static let all = Array(
+        [cluster, membership, care, settings, accounts, access, sessions, certificates, rotation, tools]
+            .joined())
 
     private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
     private static let noWait = CommandFlag("no-wait", help: "return once it has begun")
@@ -330,7 +332,11 @@ public enum CommandTable {
             details: "",
             operand: CommandOperand("NODE"),
             flags: [CommandFlag("command", "NAME", help: "member remove, or member demote-voter")],
-            isReadOnly: true, place: .agent, exits: changing)
+            isReadOnly: true, place: .agent, exits: changing),
+        CommandEntry(
+            id: .accountRequest, aliases: [], summary: "Have the primary's agent work on roles or databases.",
+            details: "", flags: [CommandFlag("matter", "JSON", help: "what to do")], isReadOnly: false,
+            place: .agent, exits: changing),
     ]
 
     /// The entry of a request on the control socket.

@@ -12,6 +12,8 @@ extension SharedSetting {
         case .leaseDuration: change.leaseMilliseconds = configuration.leaseDuration.milliseconds
         case .synchronousMode: change.mode = configuration.synchronousMode.durability
         case .maximumLagOnFailover: change.maximumLagOnFailover = configuration.maximumLagOnFailover
+        case .tls: change.tls = configuration.tls == .on
+        case .tlsNames: change.tlsNames = configuration.tlsNames
         }
     }
 
@@ -21,6 +23,8 @@ extension SharedSetting {
         case .leaseDuration: settings.lease = configuration.leaseDuration
         case .synchronousMode: settings.synchronousMode = configuration.synchronousMode.durability
         case .maximumLagOnFailover: settings.maximumLagOnFailover = configuration.maximumLagOnFailover
+        case .tls: settings.wantsTLS = configuration.tls == .on
+        case .tlsNames: settings.tlsNames = configuration.tlsNames
         }
     }
 
@@ -30,6 +34,8 @@ extension SharedSetting {
         case .leaseDuration: configuration.leaseDuration = document.lease
         case .synchronousMode: configuration.synchronousMode = SynchronousMode(document.durability.mode)
         case .maximumLagOnFailover: configuration.maximumLagOnFailover = document.maximumLagOnFailover
+        case .tls: configuration.tls = document.security?.isTLSInForce == true ? .on : .off
+        case .tlsNames: configuration.tlsNames = document.security?.tlsNames ?? []
         }
     }
 
@@ -39,7 +45,8 @@ extension SharedSetting {
         case .leaseDuration:
             guard let lease = document.wantedLeaseMilliseconds else { return }
             configuration.leaseDuration = .milliseconds(lease)
-        case .synchronousMode, .maximumLagOnFailover: break
+        case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
+        case .synchronousMode, .maximumLagOnFailover, .tlsNames: break
         }
     }
 }

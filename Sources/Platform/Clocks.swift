@@ -92,6 +92,11 @@ public enum SecureRandom {
         let letters = Array("ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz23456789")
         return String(bytes(32).map { letters[Int($0) % letters.count] })
     }
+
+    /// 256 bits, in hexadecimal.
+    public static func key() -> String {
+        bytes(32).map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+    }
 }
 
 /// What this machine is called.

@@ -374,7 +374,7 @@ public struct Node: Sendable {
             postgres.started(at: now)
             if succeeded { jobs.postgresStarted() }
             if case .impossible(let reason) = outcome.result { noteStray(reason) }
-        case .configure(let configuration): postgres.configured(configuration, outcome.result)
+        case .configure(let configuration): postgres.configured(configuration, outcome)
         case .checkpoint:
             leadership?.primary.checkpointEnded(succeeded: succeeded)
             switchover.checkpointEnded()

@@ -60,7 +60,7 @@ enum CommandLineProgram {
         case .memberRemove: MemberChangeCommand(conversation).remove()
         case .memberPromoteVoter: MemberChangeCommand(conversation).promoteVoter()
         case .memberDemoteVoter: MemberChangeCommand(conversation).demoteVoter()
-        case .memberPreview: preconditionFailure("the parser knows no such command")
+        case .memberPreview, .accountRequest: preconditionFailure("the parser knows no such command")
         case .reinit: ReinitCommand(conversation).run()
         case .restart: RestartCommand(conversation).run()
         case .pause: PauseCommand(conversation).pause()
@@ -75,6 +75,13 @@ enum CommandLineProgram {
         case .databaseDrop: accounts.dropDatabase()
         case .attach: accounts.attach()
         case .detach: accounts.detach()
+        case .accessSet, .accessShow, .accessCheck, .accessReset:
+            AccessCommand(conversation: conversation, configuration: configuration).run()
+        case .sessions: SessionsCommand(conversation: conversation, configuration: configuration).run()
+        case .certificateAuthority:
+            CertificateCommand(conversation: conversation, configuration: configuration).run()
+        case .passwordRotate, .secretRotate:
+            RotateCommand(conversation: conversation, configuration: configuration).run()
         case .url: URLCommand(conversation: conversation, configuration: configuration).run()
         case .connect: ConnectCommand(invocation: invocation, configuration: configuration).run()
         case .events: EventsCommand(conversation).run()

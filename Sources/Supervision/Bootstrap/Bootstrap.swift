@@ -25,6 +25,10 @@ struct Bootstrap: Sendable {
         hellos.map(\.hello).filter { $0.isBlank && $0.expected == count }.map(\.member)
     }
 
+    func knowsSecurity(_ member: MemberID) -> Bool {
+        hellos.contains { $0.hello.member.id == member && $0.hello.knowsSecurity == true }
+    }
+
     func hasAgreed(_ member: MemberID) -> Bool { agreed.contains(member) }
 
     mutating func heard(_ hello: FounderHello, at now: Instant) {

@@ -18,7 +18,8 @@ extension Node {
     }
 
     mutating func seekFounders(_ expected: Int) {
-        let hello = FounderHello(member: ownRecord, expected: expected, isBlank: isBlank)
+        var hello = FounderHello(member: ownRecord, expected: expected, isBlank: isBlank)
+        hello.knowsSecurity = true
         if !settings.seeds.isEmpty {
             emit(.send(Envelope(cluster: nil, body: .founder(hello)), to: .everyone))
         }
@@ -60,17 +61,28 @@ extension Node {
     /// Long enough for slower founders to be heard, so that all nodes count the same founders.
     private var settlingTime: Duration { settings.seeds.isEmpty ? .zero : .seconds(1) }
 
+    private var firstSecurity: Security {
+        var security = Security(key: settings.freshKey)
+        (security.wantsTLS, security.tls) = (settings.wantsTLS, settings.wantsTLS ? .required : .off)
+        (security.tlsNames, security.isolatesApplications) = (settings.tlsNames, true)
+        return security
+    }
+
     private mutating func propose(_ founders: [Member]) {
         let members = founders.sorted { $0.id < $1.id }
         // An even set of voters tolerates no more failures than the next smaller odd set, and has one more
         // member that can fail.
         let voters = founders.count.isMultiple(of: 2) ? founders.dropLast() : founders[...]
-        let document = ClusterDocument(
+        var document = ClusterDocument(
             clusterID: settings.clusterName + "-" + instance, clusterName: settings.clusterName,
             members: members, voters: Voters(voters.map(\.id)),
             primaryRegion: settings.primaryRegion, lease: settings.lease,
             maximumLagOnFailover: settings.maximumLagOnFailover, credentials: settings.credentials,
             synchronousMode: settings.synchronousMode)
+        // With a founder of release 0.2 the cluster begins as one of that release.
+        if founders.allSatisfy({ $0.id == me || bootstrap.knowsSecurity($0.id) }) {
+            document.security = firstSecurity
+        }
         let proposal = BootstrapProposal(document: document, proposer: me)
         bootstrap.agree(to: proposal)
         bootstrap.agreed(me)

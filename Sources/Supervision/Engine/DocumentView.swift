@@ -25,6 +25,7 @@ final class DocumentView: Sendable {
     let relayRegions: [RelayRegion]
     /// In milliseconds; nil when no change of the lease is pending.
     let wantedLease: Int64?
+    let security: Security?
 
     init(_ hard: HardState<ClusterDocument>, for me: MemberID, _ instance: Instance) {
         let document = hard.committed?.document
@@ -49,6 +50,7 @@ final class DocumentView: Sendable {
         joiningUpstream = mine.flatMap { document?.upstream(for: $0, named: $0.joiningName, from: nil) }
         relayRegions = document?.relayRegions ?? []
         wantedLease = document?.wantedLeaseMilliseconds
+        security = document?.security
     }
 
     /// Whether the committed document differs from the one that this view was computed from.
@@ -72,6 +74,7 @@ extension ClusterDocument {
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
         configuration.memberNames = members.map(\.id.name)
         configuration.settings = postgresSettings
+        (configuration.clusterID, configuration.security) = (clusterID, security)
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)
         return configuration
     }
@@ -79,9 +82,22 @@ extension ClusterDocument {
     /// - Parameter relay: the cascading standby to stream from; nil to stream from the primary.
     fileprivate func upstream(for member: Member, named name: String, from relay: Member?) -> Upstream? {
         guard let primary, let source = relay ?? self.member(primary.member) else { return nil }
-        return Upstream(
+        return upstream(for: member, named: name, from: source, on: primary.timeline)
+    }
+
+    func upstream(for member: Member, named name: String, from source: Member, on timeline: Timeline)
+        -> Upstream
+    {
+        var upstream = Upstream(
             member: source.id, address: source.address, port: source.postgresPort, applicationName: name,
             slot: member.slotName, role: credentials.replicationRole,
-            password: credentials.replicationPassword, timeline: primary.timeline)
+            password: credentials.replicationPassword, timeline: timeline)
+        guard let security else { return upstream }
+        upstream.formerPasswords = security.formerReplicationPasswords
+        if security.tls.isUsed {
+            upstream.tls = Upstream.TLS(
+                keys: security.keys, isOwnCertificate: security.ownCertificates.contains(source.id))
+        }
+        return upstream
     }
 }

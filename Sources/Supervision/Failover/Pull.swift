@@ -57,11 +57,10 @@ extension Node {
     mutating func beginPull(from member: MemberID, _ position: Position) -> Bool {
         guard let mine = myRecord, let document, let source = document.member(member) else { return false }
         leadership?.promotion.beginPull(from: member, upTo: position, at: now)
-        let upstream = Upstream(
-            member: member, address: source.address, port: source.postgresPort,
-            applicationName: mine.joiningName, slot: mine.slotName,
-            role: document.credentials.replicationRole,
-            password: document.credentials.replicationPassword, timeline: position.timeline)
+        var upstream = document.upstream(
+            for: mine, named: mine.joiningName, from: source, on: position.timeline)
+        // Only a primary brings the document's list up to date.
+        if let isOwn = showsOwnCertificate(member) { upstream.tls?.isOwnCertificate = isOwn }
         record(
             .pull, .notice,
             "\(me) fetches missing WAL from \(member), up to \(position)")

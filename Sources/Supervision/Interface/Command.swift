@@ -26,6 +26,8 @@ public enum Command: Hashable, Codable, Sendable {
     case resume
     /// Change the settings that the cluster shares.
     case configure(SettingsChange)
+    /// Change the access rules, a password or the secret.
+    case secure(SecurityChange)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -44,6 +46,7 @@ public enum Command: Hashable, Codable, Sendable {
         case pause = "pause"
         case resume = "resume"
         case configure = "configure"
+        case secure = "secure"
         case signalSwitchover = "signalSwitchover"
         case stop = "stop"
     }
@@ -91,6 +94,10 @@ public enum Command: Hashable, Codable, Sendable {
         case until = "until"
     }
 
+    private enum SecureCodingKeys: String, CodingKey {
+        case _0 = "_0"
+    }
+
     private enum ConfigureCodingKeys: String, CodingKey {
         case _0 = "_0"
     }
@@ -108,7 +115,7 @@ extension Command {
     var route: Route {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
-            .reinitialize, .pause, .resume, .configure:
+            .reinitialize, .pause, .resume, .configure, .secure:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -51,6 +51,7 @@ public enum EventKind: String, CaseIterable, Sendable {
     case rewind = "rewind"
     case rewinding = "rewinding"
     case rolledBack = "rolled-back"
+    case security = "security"
     case settingDiffers = "setting-differs"
     case settings = "settings"
     case settingsRefused = "settings-refused"

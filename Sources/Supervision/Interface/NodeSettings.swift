@@ -37,6 +37,11 @@ public struct NodeSettings: Hashable, Sendable {
     public var postgresMajor: Int?
     /// Why the installed Postgres must not lead in a quorum mode; nil when it may.
     public var unfitForQuorum: String?
+    /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
+    public var freshKey = ""
+    /// Used only to bootstrap a cluster, like `tlsNames`.
+    public var wantsTLS = false
+    public var tlsNames: [String] = []
 
     public init(
         member: Member, clusterName: String, seeds: [PeerAddress], bootstrapExpect: Int?,

@@ -44,6 +44,16 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
 
 /// Where a standby streams from.
 public struct Upstream: Hashable, Codable, Sendable {
+    public struct TLS: Hashable, Codable, Sendable {
+        public var keys: ClusterKeys
+        /// The source presents an operator's certificate, which the agents' authority cannot verify.
+        public var isOwnCertificate: Bool
+
+        public init(keys: ClusterKeys, isOwnCertificate: Bool) {
+            (self.keys, self.isOwnCertificate) = (keys, isOwnCertificate)
+        }
+    }
+
     public var member: MemberID
     public var address: String
     public var port: Int
@@ -54,6 +64,10 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var password: String
     /// The newest timeline of the history being followed: history files past it are removed first.
     public var timeline: Timeline
+    /// To be tried when the source refuses `password`: it may not have replayed the newest one.
+    public var formerPasswords: [String] = []
+    /// Nil while the members do not replicate with the agents' certificates.
+    public var tls: TLS?
 
     public init(
         member: MemberID, address: String, port: Int, applicationName: String, slot: String, role: String,
@@ -162,6 +176,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var isKnownStandby = false
     /// What the cluster sets on all members, sorted by name.
     public var settings: [PostgresSetting] = []
+    public var clusterID = ""
+    public var security: Security?
 
     public init(
         synchronousStandbys: SynchronousStandbys, memberAddresses: [String], slots: [String],

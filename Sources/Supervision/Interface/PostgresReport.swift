@@ -85,6 +85,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var standbyCapacity: Int?
     /// Primary: changes when a logical slot is created, dropped or advanced; nil while there is none.
     public var slotDigest: String?
+    /// Postgres presents an operator's certificate instead of the agents'; nil when that is not known.
+    public var showsOwnCertificate: Bool?
 
     public init(state: State, takenAt: Instant) {
         self.state = state

@@ -57,6 +57,12 @@ extension Node {
                 "it has PostgreSQL \(theirs), this cluster runs \(ours): install postgresql-\(ours) there, "
                 + "and set postgres_bin_directory if it is not the newest"
         }
+        if request.knowsSecurity != true, document.security?.shutsOutOlderAgents == true,
+            document.instance(of: joining.id) != joining.instance
+        {
+            return "its matriarchd knows neither tls nor access rules, which this cluster uses: install "
+                + "Matriarch \(settings.agentVersion) there"
+        }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
                 "it was removed from this cluster. To join again, as a new member: stop matriarchd there, "

@@ -39,6 +39,7 @@ extension Node {
     private mutating func askToJoin() {
         var request = JoinRequest(member: ownRecord, systemIdentifier: postgres.report?.systemIdentifier)
         request.postgresMajor = settings.postgresMajor
+        request.knowsSecurity = true
         send(.join(request), to: .everyone)
     }
 

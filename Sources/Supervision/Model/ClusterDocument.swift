@@ -35,6 +35,7 @@ public struct ClusterDocument: RegisterDocument {
         var wantedLeaseMilliseconds: Int64?
         /// Nil while no key is revoked.
         var revokedKeys: [RevokedKey]?
+        var security: Security?
 
         private enum CodingKeys: String, CodingKey {
             case clusterID = "clusterID"
@@ -61,6 +62,7 @@ public struct ClusterDocument: RegisterDocument {
             case postgresSettings = "postgresSettings"
             case wantedLeaseMilliseconds = "wantedLeaseMilliseconds"
             case revokedKeys = "revokedKeys"
+            case security = "security"
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -180,6 +182,11 @@ public struct ClusterDocument: RegisterDocument {
     public var postgresSettings: [PostgresSetting] {
         get { cell[0].postgresSettings ?? [] }
         set { cell[0].postgresSettings = newValue.isEmpty ? nil : newValue }
+    }
+    /// Nil in a cluster that release 0.2 began, until its operator turns something on.
+    public var security: Security? {
+        get { cell[0].security }
+        set { cell[0].security = newValue }
     }
 
     public var lease: Duration { .milliseconds(leaseMilliseconds) }

@@ -229,6 +229,10 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var wantedRegion: String?
     /// The member's fault when it was last primary; nil unless a successor may inherit that fault.
     public var primaryFault: PrimaryFault?
+    /// The revision of `Security` that is in force there, or 0; nil from an agent of release 0.2.
+    public var securityRevision: Int?
+    /// See `PostgresReport.showsOwnCertificate`.
+    public var showsOwnCertificate: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case dataState = "dataState"
@@ -258,6 +262,8 @@ public struct MemberReport: Hashable, Codable, Sendable {
         case isReplayHeld = "isReplayHeld"
         case wantedRegion = "wantedRegion"
         case primaryFault = "primaryFault"
+        case securityRevision = "securityRevision"
+        case showsOwnCertificate = "showsOwnCertificate"
     }
 
     /// Bytes of WAL that the member has received and must replay before it can take writes.
@@ -391,11 +397,14 @@ public struct JoinRequest: Hashable, Codable, Sendable {
     public var systemIdentifier: UInt64?
     /// The major version of Postgres there; nil from a witness, and from an agent that does not say.
     public var postgresMajor: Int?
+    /// Nil from an agent of release 0.2.
+    public var knowsSecurity: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case member = "member"
         case systemIdentifier = "systemIdentifier"
         case postgresMajor = "postgresMajor"
+        case knowsSecurity = "knowsSecurity"
     }
 
     public init(member: Member, systemIdentifier: UInt64?) {
@@ -429,11 +438,14 @@ public struct FounderHello: Hashable, Codable, Sendable {
     public var expected: Int
     /// False for a node that has data or another cluster's state. Such a node does not bootstrap.
     public var isBlank: Bool
+    /// Nil from an agent of release 0.2.
+    public var knowsSecurity: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case member = "member"
         case expected = "expected"
         case isBlank = "isBlank"
+        case knowsSecurity = "knowsSecurity"
     }
 
     public init(member: Member, expected: Int, isBlank: Bool) {

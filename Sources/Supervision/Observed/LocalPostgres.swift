@@ -11,6 +11,8 @@ struct LocalPostgres: Sendable {
     private(set) var applied: ManagedConfiguration?
     /// On the primary: where the WAL ended when `applied` was in force in every session and walsender.
     private(set) var securedAt: LSN?
+    /// On the primary: a position after all changes of roles that `applied` made.
+    private(set) var configuredAt: Position?
     /// The upstream that the standby was last told to follow.
     private(set) var followed: Upstream?
     /// When this agent last started Postgres.
@@ -57,13 +59,13 @@ struct LocalPostgres: Sendable {
         startedAt = now
     }
 
-    mutating func configured(_ configuration: ManagedConfiguration, _ result: PostgresOutcome.Result) {
-        guard result.trouble == nil else { return }
-        (applied, securedAt) = (configuration, nil)
-        if case .secured(let lsn) = result { securedAt = lsn }
+    mutating func configured(_ configuration: ManagedConfiguration, _ outcome: PostgresOutcome) {
+        guard outcome.result.trouble == nil else { return }
+        (applied, securedAt, configuredAt) = (configuration, nil, outcome.report.position)
+        if case .secured(let lsn) = outcome.result { securedAt = lsn }
     }
 
-    mutating func forgetConfiguration() { (applied, securedAt) = (nil, nil) }
+    mutating func forgetConfiguration() { (applied, securedAt, configuredAt) = (nil, nil, nil) }
     mutating func nowFollows(_ upstream: Upstream) { followed = upstream }
     mutating func frozen() { followed = nil }
     mutating func opened() { wasPrimary = true }

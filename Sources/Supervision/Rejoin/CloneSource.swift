@@ -8,13 +8,19 @@ extension Node {
 
     /// Whatever the source, the clone becomes valid only by catching up with the primary.
     var cloneSource: Upstream? {
-        guard var source = view.joiningUpstream else { return nil }
-        if jobs.failureCount(of: .clone) < Node.offerLimit, let standby = offeredStandby {
-            (source.member, source.address, source.port) = (
-                standby.id, standby.address, standby.postgresPort
-            )
+        guard let source = view.joiningUpstream else { return nil }
+        guard jobs.failureCount(of: .clone) < Node.offerLimit, let standby = offeredStandby else {
+            return source
         }
-        return source
+        return redirecting(source, to: standby)
+    }
+
+    /// The same connection, but to another member.
+    func redirecting(_ upstream: Upstream, to member: Member) -> Upstream {
+        var other = upstream
+        (other.member, other.address, other.port) = (member.id, member.address, member.postgresPort)
+        other.tls?.isOwnCertificate = view.security?.ownCertificates.contains(member.id) ?? false
+        return other
     }
 
     /// A member tagged `clonefrom` that has no report yet. A newly started agent waits at most one lease for

@@ -124,11 +124,7 @@ extension Node {
             let divergence = document.divergence(of: end, knowing: store.data.lostBranches ?? [])
         else { return nil }
         let others = document.members.filter { $0.kind == .data && $0.id != me && $0.id != source.member }
-        let siblings = others.map { other in
-            var sibling = source
-            (sibling.member, sibling.address, sibling.port) = (other.id, other.address, other.postgresPort)
-            return sibling
-        }
+        let siblings = others.map { redirecting(source, to: $0) }
         return RewindPlan(
             member: me, source: source, siblings: siblings, systemIdentifier: system, divergence: divergence)
     }

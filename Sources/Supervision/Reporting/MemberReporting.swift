@@ -44,6 +44,8 @@ extension Node {
             report.wantedRegion = wanted
         }
         tellSlots(&report)
+        report.securityRevision = securityRevision
+        report.showsOwnCertificate = postgres.report?.showsOwnCertificate
         report.serving = isServing
         let failing = checks.failing(at: now)
         if !failing.isEmpty { report.failingChecks = failing }

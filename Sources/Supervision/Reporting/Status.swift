@@ -24,6 +24,7 @@ extension Node {
         report.overrides = document.overrides
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
+        report.security = securityStatus(document)
         report.primary = openPrimary?.name
         if isOpen {
             report.writable = writableUntil.map { now < $0 } ?? false

@@ -125,10 +125,12 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var document: Version?
     /// What keeps clients from writing, and what to do; nil while they can.
     public var blockages: [Explanation.Blockage]?
+    /// Nil in a cluster that release 0.2 began, until its operator turns something on.
+    public var security: SecurityStatus?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
-            reason, document, overrides
+            reason, document, overrides, security
         case systemIdentifier = "system_identifier"
         case primaryRegion = "primary_region"
         case leaseLeftMilliseconds = "lease_left_ms"
@@ -173,6 +175,7 @@ extension StatusReport {
         try keys.encode(document, forKey: .document)
         try keys.encode(overrides ?? [], forKey: .overrides)
         try keys.encode(blockages ?? [], forKey: .blockages)
+        try keys.encode(security, forKey: .security)
     }
 }
 

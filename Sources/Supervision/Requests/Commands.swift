@@ -94,6 +94,7 @@ extension Node {
         case (.pause(let length, let until), let document?): return judgePause(length, until, document)
         case (.resume, let document?): return judgeResume(document)
         case (.configure(let change), let document?): return judgeSettings(change, document)
+        case (.secure(let change), let document?): return judgeSecurity(change, document)
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")

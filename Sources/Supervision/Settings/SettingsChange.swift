@@ -21,6 +21,8 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     public var leaseMilliseconds: Int64?
     public var mode: Durability.Mode?
     public var maximumLagOnFailover: UInt64?
+    public var tls: Bool?
+    public var tlsNames: [String]?
     /// Postgres settings to set on all members.
     public var set: [PostgresSetting] = []
     /// Postgres settings that go back to the values in each member's own files.
@@ -30,6 +32,8 @@ public struct SettingsChange: Hashable, Codable, Sendable {
         case leaseMilliseconds = "leaseMilliseconds"
         case mode = "mode"
         case maximumLagOnFailover = "maximumLagOnFailover"
+        case tls = "tls"
+        case tlsNames = "tlsNames"
         case set = "set"
         case reset = "reset"
     }
@@ -59,7 +63,7 @@ extension Node {
     mutating func judgeSettings(_ change: SettingsChange, _ document: ClusterDocument) -> CommandAnswer {
         if let reason = settingsBlocked(change, document) { return .tryAgain(reason) }
         if let why = refusal(of: change) { return .refused(why) }
-        let next = document.changing(change, by: me)
+        let next = document.changing(change, by: settings)
         if next.postgresSettings.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count })
             > mostSettingBytes
         {
@@ -143,9 +147,9 @@ extension Node {
 }
 
 extension ClusterDocument {
-    fileprivate func changing(_ change: SettingsChange, by me: MemberID) -> ClusterDocument {
+    fileprivate func changing(_ change: SettingsChange, by leader: NodeSettings) -> ClusterDocument {
         var next = self
-        for setting in SharedSetting.allCases { setting.apply(change, to: &next, by: me) }
+        for setting in SharedSetting.allCases { setting.apply(change, to: &next, by: leader) }
         let gone = Set(change.reset + change.set.map(\.name))
         next.postgresSettings = (postgresSettings.filter { !gone.contains($0.name) } + change.set)
             .sorted { $0.name < $1.name }

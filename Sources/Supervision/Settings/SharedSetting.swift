@@ -7,6 +7,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case leaseDuration = "lease_duration"
     case synchronousMode = "synchronous_mode"
     case maximumLagOnFailover = "maximum_lag_on_failover"
+    case tls = "tls"
+    case tlsNames = "tls_names"
 
     /// The name in the configuration file and in `matriarch config`.
     public var key: String { rawValue }
@@ -16,18 +18,23 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .leaseDuration: change.leaseMilliseconds != nil
         case .synchronousMode: change.mode != nil
         case .maximumLagOnFailover: change.maximumLagOnFailover != nil
+        case .tls: change.tls != nil
+        case .tlsNames: change.tlsNames != nil
         }
     }
 
-    func apply(_ change: SettingsChange, to document: inout ClusterDocument, by leader: MemberID) {
+    func apply(_ change: SettingsChange, to document: inout ClusterDocument, by leader: NodeSettings) {
         switch self {
         case .leaseDuration:
             guard let lease = change.leaseMilliseconds else { return }
             document.wantedLeaseMilliseconds = lease == document.leaseMilliseconds ? nil : lease
         case .synchronousMode:
-            if let mode = change.mode { document = document.changing(mode, by: leader) }
+            if let mode = change.mode { document = document.changing(mode, by: leader.member.id) }
         case .maximumLagOnFailover:
             if let lag = change.maximumLagOnFailover { document.maximumLagOnFailover = lag }
+        case .tls: document.secure(freshKey: leader.freshKey) { $0.wantsTLS = change.tls ?? $0.wantsTLS }
+        case .tlsNames:
+            document.secure(freshKey: leader.freshKey) { $0.tlsNames = change.tlsNames ?? $0.tlsNames }
         }
     }
 
@@ -37,6 +44,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .leaseDuration: "\(document.wantedLeaseMilliseconds ?? document.leaseMilliseconds) ms"
         case .synchronousMode: document.durability.mode.rawValue
         case .maximumLagOnFailover: "\(document.maximumLagOnFailover) bytes"
+        case .tls: document.security?.wantsTLS == true ? "on" : "off"
+        case .tlsNames: "'\(document.security?.tlsNames.joined(separator: ", ") ?? "")'"
         }
     }
 }

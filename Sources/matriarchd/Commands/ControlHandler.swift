@@ -46,90 +46,81 @@ final class ControlHandler: ControlServerDelegate {
     func control(
         _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
     ) {
+        let call = ControlCall(
+            command: entry.id, arguments: arguments, asker: by, request: request, id: id, server: server)
         switch entry.id {
-        case .status: status(id)
-        case .explain: explain(id, arguments)
-        case .doctor: doctor(id)
-        case .memberList: members(id)
+        case .status: status(call)
+        case .explain: explain(call)
+        case .doctor: doctor(call)
+        case .memberList: members(call)
         case .events: events(id, arguments)
-        case .failover where arguments["force"] != nil: forceFailover(id, arguments, by: by)
-        case .failover, .regionMove: failover(id, arguments)
-        case .quorumForce: forceQuorum(id, arguments, by: by)
-        case .memberPreview: preview(id, of: arguments["command"], arguments)
+        case .failover where arguments["force"] != nil: forceFailover(call)
+        case .failover, .regionMove: failover(call)
+        case .quorumForce: forceQuorum(call)
+        case .memberPreview: preview(call, of: arguments["command"])
         case .memberRemove where arguments["dry-run"] != nil,
             .memberDemoteVoter where arguments["dry-run"] != nil:
-            preview(id, of: entry.name, arguments)
-        case .memberRemove: submit(id, .removeMember(member(in: arguments)))
-        case .memberPromoteVoter: submit(id, .promoteVoter(member(in: arguments)))
-        case .memberDemoteVoter: submit(id, .demoteVoter(member(in: arguments)))
-        case .reinit: submit(id, .reinitialize(member(in: arguments)))
-        case .restart: submit(id, .restartPostgres(member(in: arguments)))
-        case .pause: pause(id, arguments)
-        case .resume: submit(id, .resume)
-        case .configShow: helpers.settings.lines(for: by) { [weak self] in self?.reply(id, $0) }
-        case .configSet, .configReset: configure(id, arguments)
+            preview(call, of: entry.name)
+        case .memberRemove: call.submit(.removeMember(member(in: arguments)))
+        case .memberPromoteVoter: call.submit(.promoteVoter(member(in: arguments)))
+        case .memberDemoteVoter: call.submit(.demoteVoter(member(in: arguments)))
+        case .reinit: call.submit(.reinitialize(member(in: arguments)))
+        case .restart: call.submit(.restartPostgres(member(in: arguments)))
+        case .pause: pause(call)
+        case .resume: call.submit(.resume)
+        case .configShow: helpers.settings.lines(for: by) { call.reply($0) }
+        case .configSet, .configReset: configure(call)
+        case .accessSet, .accessShow, .accessCheck, .accessReset: helpers.access.take(call)
+        case .sessions: helpers.sessions.take(call)
+        case .certificateAuthority: helpers.certificates.take(call)
+        case .passwordRotate, .secretRotate: helpers.rotation.take(call)
+        case .accountRequest: helpers.accounts.take(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach:
-            server?.finish(id, .usage, reason: "\(entry.name) is not for the agent")
+            call.fail(.usage, "\(entry.name) is not for the agent")
         }
     }
 
     func controlClientLeft(_ id: ControlRequestID) { followers[id] = nil }
 
-    private func status(_ id: ControlRequestID) {
-        reply(id, node.status())
+    private func status(_ call: ControlCall) {
+        call.reply(node.status())
     }
 
-    private func doctor(_ id: ControlRequestID) {
+    private func doctor(_ call: ControlCall) {
         helpers.inquiries.settings { [weak self] settings in
-            self?.helpers.doctor.examineCluster { self?.reply(id, $0 + settings.findings) }
+            self?.helpers.doctor.examineCluster { call.reply($0 + settings.findings) }
         }
     }
 
-    private func explain(_ id: ControlRequestID, _ arguments: [String: String]) {
+    private func explain(_ call: ControlCall) {
         let told = node.explanation()
-        guard let member = arguments["node"] else { return reply(id, told) }
+        guard let member = call.arguments["node"] else { return call.reply(told) }
         let part = told.about(member)
         if part.members.isEmpty {
             let names = told.members.map(\.name).joined(separator: ", ")
-            server?.finish(id, .refused, reason: "\(member) is not a member; the members are \(names)")
+            call.fail(.refused, "\(member) is not a member; the members are \(names)")
             return
         }
-        reply(id, part)
+        call.reply(part)
     }
 
-    /// Encodes a value as the HTTP endpoints do, with sorted keys.
-    private static func json(_ value: some Encodable) throws -> Data {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return try encoder.encode(value)
-    }
-
-    private func reply(_ id: ControlRequestID, _ value: some Encodable) {
-        guard let json = try? ControlHandler.json(value) else {
-            server?.finish(id, .refused, reason: "the answer can't be encoded as JSON")
-            return
-        }
-        server?.send(id, data: Array(json))
-        server?.finish(id, .done)
-    }
-
-    private func members(_ id: ControlRequestID) {
+    private func members(_ call: ControlCall) {
         let document = node.document
         let lines = document.map { document in document.members.map { MemberLine($0, of: document) } } ?? []
-        reply(id, lines)
+        call.reply(lines)
     }
 
     /// Answers from this node's own view. Nothing is submitted, so nothing reaches the leader.
-    private func preview(_ id: ControlRequestID, of command: String?, _ arguments: [String: String]) {
+    private func preview(_ call: ControlCall, of command: String?) {
         let previews: [CommandID: (MemberID) -> MemberPreview] = [
             .memberRemove: node.previewRemoval, .memberDemoteVoter: node.previewDemotion,
         ]
         guard let known = command.flatMap(CommandID.init), let preview = previews[known] else {
-            server?.finish(id, .usage, reason: "'\(command ?? "")' has no preview")
+            call.fail(.usage, "'\(command ?? "")' has no preview")
             return
         }
-        reply(id, preview(member(in: arguments)))
+        call.reply(preview(member(in: call.arguments)))
     }
 
     /// Why `events --node` can show nothing for this name; nil for a member, a former member, and any node
@@ -234,92 +225,75 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
-        guard let json = try? ControlHandler.json(event) else { return }
+        guard let json = try? ControlCall.json(event) else { return }
         server?.send(id, data: Array(json))
     }
 
-    private func failover(_ id: ControlRequestID, _ arguments: [String: String]) {
-        if arguments["abort"] != nil { return submit(id, .callOff) }
-        let target = arguments["to"].map { MemberID($0) }
+    private func failover(_ call: ControlCall) {
+        if call.arguments["abort"] != nil { return call.submit(.callOff) }
+        let target = call.arguments["to"].map { MemberID($0) }
         let command = Command.switchover(
-            target: target, region: arguments["region"], dryRun: arguments["dry-run"] != nil,
+            target: target, region: call.arguments["region"], dryRun: call.arguments["dry-run"] != nil,
             reason: "command")
-        helpers.inquiries.unlogged { [weak self] warnings in
-            self?.request(command) { answer in
+        helpers.inquiries.unlogged { warnings in
+            call.request(command) { answer in
                 var answer = answer
                 if answer.target != nil { answer.lines += warnings.map { "warning: " + $0 } }
-                self?.conclude(id, answer)
+                call.conclude(answer)
             }
         }
     }
 
-    private func forceFailover(_ id: ControlRequestID, _ arguments: [String: String], by: ControlCredentials)
-    {
+    private func forceFailover(_ call: ControlCall) {
         // `Conversation.permissionProbe` relies on this refusal, which never reaches the node.
-        if let region = arguments["region"] {
-            server?.finish(
-                id, .refused,
-                reason:
-                    "--force promotes only in the primary region; if that is lost: matriarch quorum force "
+        if let region = call.arguments["region"] {
+            call.fail(
+                .refused,
+                "--force promotes only in the primary region; if that is lost: matriarch quorum force "
                     + "--region \(region)")
             return
         }
-        submit(id, .forceFailover(target: arguments["to"].map { MemberID($0) }, consent(by, arguments)))
+        call.submit(.forceFailover(target: call.arguments["to"].map { MemberID($0) }, consent(call)))
     }
 
-    private func forceQuorum(_ id: ControlRequestID, _ arguments: [String: String], by: ControlCredentials) {
-        let missing = arguments["without"]?.split(separator: ",").map { MemberID(String($0)) }
-        submit(id, .forceQuorum(region: arguments["region"], missing: missing, consent(by, arguments)))
+    private func forceQuorum(_ call: ControlCall) {
+        let missing = call.arguments["without"]?.split(separator: ",").map { MemberID(String($0)) }
+        call.submit(.forceQuorum(region: call.arguments["region"], missing: missing, consent(call)))
     }
 
     /// The operator's consent to a loss; nil for a dry run.
-    private func consent(_ by: ControlCredentials, _ arguments: [String: String]) -> Consent? {
-        guard arguments["dry-run"] == nil else { return nil }
+    private func consent(_ call: ControlCall) -> Consent? {
+        guard call.arguments["dry-run"] == nil else { return nil }
         // Only root and the agent's own user get this far.
-        let account = by.uid == 0 ? "root" : ownUser
+        let account = call.asker.uid == 0 ? "root" : ownUser
         return Consent(by: "\(account) on \(node.configuration.nodeName)", at: WallClock.now().seconds)
     }
 
-    private func pause(_ id: ControlRequestID, _ arguments: [String: String]) {
+    private func pause(_ call: ControlCall) {
         var length: Duration?
-        if let text = arguments["for"] {
+        if let text = call.arguments["for"] {
             guard let read = Quantity.parsed(text), read >= .seconds(1) else {
                 let right = "a duration such as 1h, from 1s to \(Quantity.text(Quantity.longest))"
-                server?.finish(id, .usage, reason: "--for \(text): must be \(right)")
+                call.fail(.usage, "--for \(text): must be \(right)")
                 return
             }
             length = read
         }
         let until = length.map { WallClock.now().seconds + $0.milliseconds / 1000 }
-        submit(id, .pause(milliseconds: length?.milliseconds, until: until))
+        call.submit(.pause(milliseconds: length?.milliseconds, until: until))
     }
 
-    private func configure(_ id: ControlRequestID, _ arguments: [String: String]) {
+    private func configure(_ call: ControlCall) {
         do throws(SettingsRefusal) {
-            let change = try SettingsChange(arguments)
-            helpers.settings.change(change, request: request) { [weak self] answer in
-                self?.conclude(id, answer)
+            let change = try SettingsChange(call.arguments)
+            helpers.settings.change(change, request: request) { answer in
+                call.conclude(answer)
             }
-        } catch { server?.finish(id, .usage, reason: error.description) }
+        } catch { call.fail(.usage, error.description) }
     }
 
     /// The member that a command names; this node when it names none.
     private func member(in arguments: [String: String]) -> MemberID {
         MemberID(arguments["node"] ?? node.configuration.nodeName)
-    }
-
-    /// Hands a command to the node and ends the request with the node's answer.
-    private func submit(_ id: ControlRequestID, _ command: Command) {
-        request(command) { [weak self] answer in self?.conclude(id, answer) }
-    }
-
-    private func conclude(_ id: ControlRequestID, _ answer: CommandAnswer) {
-        switch answer.verdict {
-        case .accepted:
-            if let json = try? ControlHandler.json(answer) { server?.send(id, data: Array(json)) }
-            server?.finish(id, .done)
-        case .refused: server?.finish(id, .refused, reason: answer.reason)
-        case .tryAgain: server?.finish(id, .tryAgain, reason: answer.reason)
-        }
     }
 }

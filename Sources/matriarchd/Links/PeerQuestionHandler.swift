@@ -13,10 +13,14 @@ final class PeerQuestionHandler {
     private let settings: SettingsHandler
     private let inquiries: Inquiries
     private let proxyHandler: ProxyQuestionHandler
+    private let access: AccessHandler
+    private let sessions: SessionsHandler
+    private let accounts: AccountHandler
 
     init(
         node: any NodeView, sender: EnvelopeSender, journal: EventJournal, doctor: Doctor,
-        settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler
+        settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler,
+        access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler
     ) {
         self.node = node
         self.sender = sender
@@ -25,6 +29,7 @@ final class PeerQuestionHandler {
         self.settings = settings
         self.inquiries = inquiries
         self.proxyHandler = proxyHandler
+        (self.access, self.sessions, self.accounts) = (access, sessions, accounts)
     }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -32,15 +37,20 @@ final class PeerQuestionHandler {
             node.document?.instance(of: asker.member) == asker.instance
         else { return }
         let parts = text.split(separator: " ", maxSplits: 1)
+        let matter = parts.count == 2 ? String(parts[1]) : ""
+        let say: (String) -> Void = { [weak self] in self?.reply(id, text: $0, on: channel) }
         switch parts.first.flatMap({ PeerQuestions.Question(rawValue: String($0)) }) {
         case .events: reply(id, Array(journal.newest.suffix(PeerQuestions.eventLimit)), on: channel)
         case .clock: reply(id, ClockReading(), on: channel)
         case .findings: doctor.examineNode { [weak self] in self?.reply(id, $0, on: channel) }
         case .trial:
-            guard parts.count == 2, let proposal = SettingsProposal(json: String(parts[1])) else { return }
+            guard let proposal = SettingsProposal(json: matter) else { return }
             settings.test(proposal) { [weak self] in self?.reply(id, $0, on: channel) }
         case .settings: inquiries.ownSettings { [weak self] in self?.reply(id, $0, on: channel) }
         case .unlogged: inquiries.ownUnlogged { [weak self] in self?.reply(id, $0, on: channel) }
+        case .access: access.answerPeer(matter, say)
+        case .sessions: sessions.answerPeer(matter, say)
+        case .accounts: accounts.answerPeer(matter, say)
         case nil:
             guard let question = ProxyQuestion(text) else { return }
             proxyHandler.answer(question) { [weak self] in self?.reply(id, text: $0.text, on: channel) }

@@ -18,6 +18,12 @@ final class PeerQuestions {
         case settings = "settings"
         /// Asks which unlogged relations a switchover from the peer's Postgres would reset.
         case unlogged = "unlogged"
+        /// Asks whether the peer's Postgres accepts the access rules that follow.
+        case access = "access"
+        /// Asks for the sessions of the peer's Postgres, or for the clients of its proxy.
+        case sessions = "sessions"
+        /// Asks the primary's agent to work on roles or databases.
+        case accounts = "accounts"
     }
 
     struct Answer {

@@ -12,6 +12,11 @@ struct Helpers {
     let inquiries: Inquiries
     let doctor: Doctor
     let settings: SettingsHandler
+    let access: AccessHandler
+    let sessions: SessionsHandler
+    let certificates: CertificateHandler
+    let rotation: RotationHandler
+    let accounts: AccountHandler
     let questionHandler: PeerQuestionHandler
 
     init(
@@ -26,8 +31,14 @@ struct Helpers {
         inquiries = Inquiries(node: node, loop: loop, peers: peers)
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
+        access = AccessHandler(node: node, loop: loop, peers: peers)
+        sessions = SessionsHandler(node: node, loop: loop, peers: peers)
+        certificates = CertificateHandler(node: node, loop: loop, peers: peers)
+        rotation = RotationHandler(node: node, loop: loop, peers: peers)
+        accounts = AccountHandler(node: node, loop: loop, peers: peers)
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
-            inquiries: inquiries, proxyHandler: proxyHandler)
+            inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
+            accounts: accounts)
     }
 }

@@ -1,0 +1,139 @@
+import Consensus
+
+/// An operator's change to the access rules, a password or the secret. Each may be asked for twice.
+public enum SecurityChange: Hashable, Codable, Sendable {
+    /// Nil goes back to the default.
+    case access(AccessPolicy?)
+    case operatorPassword(String)
+    case replicationPassword(String)
+    /// A new key, and a new secret where the cluster has one. In it `retired` names only `former`.
+    case keys(key: String, secret: RotatedSecret?)
+
+    private enum CodingKeys: String, CodingKey {
+        case access = "access"
+        case operatorPassword = "operatorPassword"
+        case replicationPassword = "replicationPassword"
+        case keys = "keys"
+    }
+
+    private enum AccessCodingKeys: String, CodingKey {
+        case _0 = "_0"
+    }
+
+    private enum OperatorPasswordCodingKeys: String, CodingKey {
+        case _0 = "_0"
+    }
+
+    private enum ReplicationPasswordCodingKeys: String, CodingKey {
+        case _0 = "_0"
+    }
+
+    private enum KeysCodingKeys: String, CodingKey {
+        case key = "key"
+        case secret = "secret"
+    }
+
+    /// What an event says of the change. It holds no value, because everybody can read events.
+    fileprivate var summary: String {
+        switch self {
+        case .access(nil): "the access rules are reset"
+        case .access: "the access rules are replaced"
+        case .operatorPassword: "the password of the operator's role is replaced"
+        case .replicationPassword: "the password of the replication role is replaced"
+        case .keys(_, nil): "the agents' certificate authority is replaced"
+        case .keys: "the cluster secret and the agents' certificate authority are replaced"
+        }
+    }
+}
+
+extension Node {
+    /// How many earlier passwords of the replication role a standby tries.
+    private static let formerPasswordLimit = 4
+
+    /// On the leader: proposes the change. It needs no open primary, because a wrong rule or password may be
+    /// what keeps the primary from opening (protocol: Security).
+    mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
+        if switchover.isRunning { return .tryAgain("a switchover is under way") }
+        if !raft.canPropose { return .tryAgain("another change of the cluster is being committed") }
+        let next = changed(document, by: change)
+        if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
+        if change != .access(nil), let answer = objection(to: change, document) { return answer }
+        record(.security, .notice, "\(change.summary) (asked by command)")
+        drive(.propose(next))
+        return CommandAnswer(verdict: .accepted, lines: [change.summary])
+    }
+
+    private func objection(to change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer? {
+        if let answer = olderAgentObjection(document) { return answer }
+        switch change {
+        case .access(let policy?)
+        where policy.rules.utf8.count + policy.ident.utf8.count > AccessPolicy.mostBytes:
+            return .refused("the access rules may take at most \(AccessPolicy.mostBytes) bytes")
+        case .keys:
+            // A member can catch up by one secret only.
+            let behind = document.security?.behind ?? []
+            guard let first = behind.first else { return nil }
+            return .tryAgain(
+                "the last rotation has not reached \(behind.map(\.name).joined(separator: ", ")): bring the "
+                    + "missing members back, or remove those that are gone for good "
+                    + "(`matriarch member remove \(first)`)")
+        case .replicationPassword
+        where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
+            let names = membersWithoutPassword(document).map(\.name).joined(separator: ", ")
+            return .tryAgain(
+                "the last \(Node.formerPasswordLimit) passwords have not reached \(names): bring the missing "
+                    + "members back, or remove those that are gone for good")
+        case .access, .operatorPassword, .replicationPassword: return nil
+        }
+    }
+
+    /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
+    /// not heard counts as such an agent only in a cluster that has never used any of this.
+    private func olderAgentObjection(_ document: ClusterDocument) -> CommandAnswer? {
+        for member in document.members.map(\.id) where member != me {
+            guard let report = report(of: member)?.report else {
+                if document.security != nil { continue }
+                return .tryAgain(
+                    "\(member) can't be reached, and may run a matriarchd that would ignore this: bring it "
+                        + "back, or remove it if it is gone for good (`matriarch member remove \(member)`)")
+            }
+            guard report.securityRevision == nil else { continue }
+            return .refused(
+                "\(member) has matriarchd \(report.agentVersion), which would ignore this: first bring all "
+                    + "members to \(settings.agentVersion)")
+        }
+        return nil
+    }
+
+    private func changed(_ document: ClusterDocument, by change: SecurityChange) -> ClusterDocument {
+        var next = document
+        let key = settings.freshKey
+        switch change {
+        case .access(let policy): next.secure(freshKey: key) { $0.access = policy }
+        case .operatorPassword(let password):
+            // The same password is set again too, since somebody may have changed it in Postgres.
+            next.credentials.operatorPassword = password
+            next.secure(freshKey: key) { $0.operatorPasswordRevision += 1 }
+        case .replicationPassword(let password):
+            let former = document.credentials.replicationPassword
+            guard password != former else { break }
+            next.credentials.replicationPassword = password
+            next.secure(freshKey: key) { $0.formerReplicationPasswords.insert(former, at: 0) }
+        case .keys(let new, let secret):
+            guard new != document.security?.keys.current else { break }
+            next.secure(freshKey: key) { $0.rotate(to: new, secret, members: document.members.map(\.id)) }
+        }
+        return next
+    }
+}
+
+extension Security {
+    fileprivate mutating func rotate(to key: String, _ new: RotatedSecret?, members: [MemberID]) {
+        keys.former = Array(([keys.current] + keys.former).prefix(ClusterKeys.formerLimit))
+        (keys.current, keys.isFormerValid) = (key, true)
+        (behind, rotatedAt) = (members, revision + 1)
+        guard var new else { return }
+        new.retired = Array((new.retired + (secret?.retired ?? [])).prefix(RotatedSecret.retiredLimit))
+        secret = new
+    }
+}
