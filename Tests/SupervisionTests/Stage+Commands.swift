@@ -45,9 +45,10 @@ extension Stage {
         case "vote": ask(command, member)
         case "join": join(command, member)
         case "founder":
-            let hello = FounderHello(
+            var hello = FounderHello(
                 member: Words(command).peer(member), expected: try command.number("expect"),
                 isBlank: !command.has("not-blank"))
+            hello.knowsSecurity = command.has("knows-security") ? true : nil
             deliver(.founder(hello), from: sender(member))
         case "proposal":
             let proposal = Founders.proposal(
@@ -379,6 +380,7 @@ extension Stage {
         var request = JoinRequest(
             member: joining, systemIdentifier: command["system"].flatMap { UInt64($0) })
         request.postgresMajor = command["postgres"].flatMap { Int($0) }
+        request.knowsSecurity = command.has("knows-security") ? true : nil
         deliver(
             .join(request),
             from: Sender(
@@ -413,6 +415,14 @@ extension Stage {
                 region: command["region"], missing: Words(command).names("without"), consent(command))
         case "call-off": return .callOff
         case "configure": return .configure(try change(command))
+        case "access":
+            let policy = command["rules"].map { AccessPolicy(rules: $0, ident: "", dependsOnAddress: false) }
+            return .secure(.access(policy))
+        case "rotate-replication": return .secure(.replicationPassword(try command.value("to")))
+        case "rotate-operator": return .secure(.operatorPassword(try command.value("to")))
+        case "rotate-secret":
+            let new = try command.value("to")
+            return .secure(.keys(key: new, secret: RotatedSecret(current: new, former: "old", retired: [])))
         default: throw command.unknown()
         }
     }
@@ -422,6 +432,7 @@ extension Stage {
         change.leaseMilliseconds = try command["lease"].map(Words(command).duration)?.milliseconds
         change.mode = command["become"].flatMap(Durability.Mode.init(rawValue:))
         change.maximumLagOnFailover = try Words(command).optional("far")
+        change.tls = command["tls"].map { $0 == "on" }
         if let setting = command["set"]?.split(separator: ":").map(String.init) {
             change.set = [PostgresSetting(setting[0], setting[1])]
         }

@@ -15,8 +15,8 @@ import Testing
 ///   Facts`
 /// - `hear b term=5 [opened] [no-checkpoint] [copiers=a,c] [at=2:0/500] [final=] …` a leader's append,
 ///   with changes to the document as in `start`
-/// - `peer b answers [streaming] [at=] [votes-elsewhere]`, `peer b silent`; `lead` waits
-///   until this node leads
+/// - `peer b answers [streaming] [at=] [votes-elsewhere] [revision=2] [certificate=own]`, `peer b silent`;
+///   `lead` waits until this node leads
 /// - `guard alive|dead [armed=4] [for=700ms] [spent=3]`, `guard lost`, `guard manual`
 /// - `mode=quorum copies=a,b,c [need=1] [copies-next=a,b] [floor=1]` in `start` and `hear`: the durability
 /// - `write passed|failed|hangs` the write probe of a primary, which else passes

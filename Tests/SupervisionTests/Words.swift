@@ -286,6 +286,8 @@ struct Words {
             frozenTerm: 0, agentVersion: "1")
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
+        report.securityRevision = try optional("revision")
+        report.showsOwnCertificate = command["certificate"].map { $0 == "own" }
         report.unprotectedSlots = command["unprotected"].map { [$0] }
         report.heardSlots = command["heard-slots"].flatMap { UInt64($0) }
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil

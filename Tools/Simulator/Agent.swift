@@ -247,6 +247,7 @@ final class Agent {
     private func store(_ state: DurableState) {
         world.observe(.persisted(machine, from: durable, to: state))
         durable = state
+        machine.stored(state)
     }
 
     // MARK: the guard

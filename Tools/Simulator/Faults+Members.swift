@@ -61,6 +61,26 @@ extension Faults {
         }
     }
 
+    /// Half of the time somebody is lost while the change is under way.
+    func changeSecurity() {
+        guard let asked = world.machines.randomElement(using: &random), asked.agent.process.isAlive,
+            let precaution = World.Precaution.allCases.randomElement(using: &random)
+        else { return }
+        world.take(precaution, at: asked)
+        guard random.chance(0.5) else { return }
+        later(random.duration(upTo: random.chance(0.5) ? .milliseconds(60) : .seconds(2))) { [self] in
+            let lost = victim()
+            if world.troubles, lost.hardware.isRunning { crash(lost) }
+        }
+    }
+
+    func handOutSecret() {
+        later(.seconds(5)) { [self] in
+            world.handOutSecret()
+            handOutSecret()
+        }
+    }
+
     /// A lease no longer than the world was made for, and which writes survive.
     private func otherSettings() -> SettingsChange {
         var change = SettingsChange()

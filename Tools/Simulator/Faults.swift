@@ -34,6 +34,7 @@ final class Faults {
             begin()
         }
         if count == 0, world.options.deadMemberRemoval != nil { letBackTheDead() }
+        if drawn == 0, world.options.faults[.changeSecurity] != nil { handOutSecret() }
     }
 
     private func happen() {
@@ -79,6 +80,7 @@ final class Faults {
         case .removeMember, .changeVote, .replaceMachine, .moveMachine, .reinitialize, .restartPostgres,
             .pauseHerd, .switchoverToSpare, .forceFailover, .forceQuorum, .moveRegion, .changeSettings:
             changeMembers(fault)
+        case .changeSecurity: changeSecurity()
         case .putBack: putBack()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }

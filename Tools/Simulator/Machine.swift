@@ -24,6 +24,8 @@ final class Machine {
     var isRolledBack = false
     /// Its data was put back, and has not caught up with a primary since.
     var hasOlderData = false
+    /// The content of its `cluster_secret_file`.
+    var secretFile = LinkKeys.first
     var route: Route = .hold(reason: "not told yet")
 
     private(set) lazy var agent = Agent(self)

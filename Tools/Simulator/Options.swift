@@ -35,11 +35,12 @@ public struct Options: Hashable, Sendable {
         case forceFailover, forceQuorum
         case moveRegion
         case changeSettings
+        case changeSecurity
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
-            [.forceFailover, .forceQuorum, .moveRegion, .changeSettings].contains(self)
+            [.forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity].contains(self)
         }
     }
 
@@ -96,6 +97,8 @@ public struct Options: Hashable, Sendable {
     public var deadMemberRemoval: Duration?
     /// Whether a primary that hangs hands over though that may cost writes.
     public var hangFailover = false
+    /// The value of `tls` that the cluster is bootstrapped with.
+    public var beginsWithTLS = true
 
     /// Kinds of fault that are drawn and do not happen.
     public internal(set) var withheld: [Fault] = []
@@ -145,6 +148,7 @@ extension Options {
         options.drawOverrides(seed: seed)
         options.drawRegions(seed: seed)
         options.drawSettings(seed: seed)
+        options.drawSecurity(seed: seed)
         return options
     }
 
@@ -169,6 +173,13 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x5345_5454_494E)
         guard faultInterval != nil, random.chance(0.2) else { return }
         faults[.changeSettings] = Int.random(in: 1...6, using: &random)
+    }
+
+    private mutating func drawSecurity(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5345_4355_5245)
+        guard faultInterval != nil, random.chance(0.25) else { return }
+        beginsWithTLS = random.chance(0.5)
+        faults[.changeSecurity] = Int.random(in: 2...8, using: &random)
     }
 
     private mutating func drawDurability(seed: UInt64) {

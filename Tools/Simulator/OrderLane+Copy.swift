@@ -8,7 +8,7 @@ extension OrderLane {
         guard let source = world.machine(at: plan.source.address) else {
             return done(.failed("no such host"))
         }
-        if let refusal = refusal(of: source, plan.systemIdentifier) {
+        if let refusal = refusal(of: source, plan.source, plan.systemIdentifier) {
             return after(.milliseconds(50)) { done(.failed(refusal)) }
         }
         let time = world.options.cloneTime / 4 + world.random.duration(upTo: world.options.cloneTime)
@@ -34,7 +34,7 @@ extension OrderLane {
         guard let source = world.machine(at: plan.source.address) else {
             return done(.failed("no such host"))
         }
-        if let refusal = refusal(of: source, plan.systemIdentifier) {
+        if let refusal = refusal(of: source, plan.source, plan.systemIdentifier) {
             return after(.milliseconds(50)) { done(.failed(refusal)) }
         }
         guard source.postgres.directory?.checkpointTimeline == plan.source.timeline else {
@@ -87,7 +87,7 @@ extension OrderLane {
     }
 
     /// Why the source won't give a copy; nil when it will.
-    private func refusal(of source: Machine, _ systemIdentifier: UInt64) -> String? {
+    private func refusal(of source: Machine, _ upstream: Upstream, _ systemIdentifier: UInt64) -> String? {
         guard world.network.connects(machine.index, source.index, .replication),
             source.postgres.postmaster.isRunning, let server = source.postgres.server,
             server.phase == .primary || server.phase == .standby, let theirs = source.postgres.directory
@@ -98,6 +98,6 @@ extension OrderLane {
         guard theirs.configuration?.memberAddresses.contains(machine.settings.member.address) == true else {
             return "no pg_hba.conf entry"
         }
-        return nil
+        return source.postgres.loginRefusal(upstream, mayFallBack: true)
     }
 }

@@ -228,6 +228,7 @@ final class OrderLane {
             postgres.reload(configuration.synchronousStandbys)
             world.writersMayHaveChanged(machine)
             guard configuration.isPrimary else { return done(.done) }
+            postgres.setReplicationPassword(configuration.credentials.replicationPassword)
             // Only for sessions that must wait it matters that they all do.
             let mustSee = configuration.synchronousStandbys != .none
             waitUp(

@@ -19,6 +19,12 @@ extension PostgresModel {
     func openGate(towards upstream: Upstream) {
         guard server?.phase == .standby || server?.phase == .recovering else { return }
         if server?.upstream == upstream, server?.isGateOpen == true { return }
+        server?.mayFallBack = true
+        if server?.receiver != nil, server?.upstream?.stream == upstream.stream {
+            server?.upstream = upstream
+            server?.mayFallBack = false
+            return
+        }
         endReceiver()
         server?.upstream = upstream
         server?.isGateOpen = true
@@ -51,6 +57,7 @@ extension PostgresModel {
             guard attempt == connectAttempt, server?.phase == .standby, server?.isGateOpen == true,
                 server?.receiver == nil, let upstream = server?.upstream
             else { return }
+            defer { server?.mayFallBack = false }
             switch connect(to: upstream) {
             case nil: break
             case .some(let wait): connectUpstream(after: wait)
@@ -66,7 +73,9 @@ extension PostgresModel {
             serving.phase == .primary || serving.phase == .standby,
             let mine = directory, let theirs = source.postgres.directory
         else { return PostgresModel.retryInterval }
-        if let refusal = refusal(upstream, mine: mine, theirs: theirs) {
+        if let refusal = refusal(upstream, mine: mine, theirs: theirs)
+            ?? source.postgres.loginRefusal(upstream, mayFallBack: server?.mayFallBack == true)
+        {
             world.note(machine, "no stream from \(source.id): \(refusal)")
             return PostgresModel.refusedRetryInterval
         }
@@ -100,9 +109,6 @@ extension PostgresModel {
         }
         guard configuration.slots.contains(upstream.slot) else {
             return "replication slot \(upstream.slot) does not exist"
-        }
-        guard configuration.credentials.replicationPassword == upstream.password else {
-            return "password authentication failed"
         }
         return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
     }
@@ -236,5 +242,15 @@ extension PostgresModel {
                 other.postgres.connectUpstream(after: PostgresModel.retryInterval)
             }
         }
+    }
+}
+
+extension Upstream {
+    /// Without what a running stream does not depend on.
+    fileprivate var stream: Upstream {
+        var plain = self
+        (plain.password, plain.formerPasswords) = ("", [])
+        plain.tls?.keys = ClusterKeys(current: "")
+        return plain
     }
 }

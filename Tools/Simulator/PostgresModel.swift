@@ -26,6 +26,8 @@ final class PostgresModel {
         let asPrimary: Bool
         var isGateOpen = false
         var upstream: Upstream?
+        /// The next connection to the upstream may use a former password.
+        var mayFallBack = false
         var receiver: Receiver?
         /// By the index of the standby's machine.
         var senders: [Int: Sender] = [:]

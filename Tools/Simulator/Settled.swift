@@ -36,7 +36,17 @@ enum Settled {
                 world.machine(at: host) === primary
             else { return "clients do not get through at \(machine.id)" }
         }
-        return uncounted(document, primary, in: world)
+        return uncounted(document, primary, in: world) ?? unfinished(document, in: world)
+    }
+
+    /// A change of the cluster's security that all members could have taken, and that has not ended.
+    private static func unfinished(_ document: ClusterDocument, in world: World) -> String? {
+        guard let security = document.security,
+            document.members.allSatisfy({ world.machine($0.id)?.agent.process.isRunning == true })
+        else { return nil }
+        if !security.behind.isEmpty { return "the former secret is still valid for \(security.behind)" }
+        if !security.formerReplicationPasswords.isEmpty { return "former passwords are still kept" }
+        return security.isTLSInForce == security.wantsTLS ? nil : "TLS is still \(security.tls)"
     }
 
     /// Near enough to count: who takes in less than is written never is.

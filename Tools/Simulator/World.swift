@@ -29,6 +29,10 @@ final class World {
     var digest: StepDigest?
     /// The next promotion ends in a crash once its timeline is begun.
     var spoilsNextPromotion = false
+    /// Somebody has asked for a new secret. Until then all links come about.
+    var hasRotatedSecret = false
+    /// Each record that set the password of the replication role, oldest first.
+    var passwordChanges: [(log: Log, password: String)] = []
     /// The newest document that anybody is known to have committed.
     private(set) var newestCommitted: Entry<ClusterDocument>?
     private var hosts: [String: Int] = [:]
@@ -101,6 +105,7 @@ final class World {
                 replicationRole: "replication", replicationPassword: "r"),
             agentVersion: "simulated")
         settings.deadMemberRemoval = options.deadMemberRemoval
+        (settings.freshKey, settings.wantsTLS) = ("key of \(id)", options.beginsWithTLS)
         settings.drainTimeout = .milliseconds(300)
         settings.hangFailover = options.hangFailover
         settings.synchronousMode = options.synchronousMode
@@ -133,7 +138,7 @@ final class World {
         let letter = Letter(envelope)
         observe(.sent(from, letter, to: to))
         if meter != nil { meter?.sent[from.index] += 1 }
-        if network.isCut(from.index, to.index, .agents) { return }
+        if network.isCut(from.index, to.index, .agents) || !from.sharesSecret(with: to) { return }
         if let channelLife, to.agent.process.life != channelLife { return }
         let sender = from.agent.sender
         let senderLife = from.agent.process.life
