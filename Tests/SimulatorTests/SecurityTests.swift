@@ -108,6 +108,30 @@ import Testing
         #expect(isDone(precaution, herd))
     }
 
+    /// The standby with the most WAL may not lead, and has not got the new password.
+    @Test func aPullReachesASourceWithTheFormerPassword() throws {
+        let herd = Herd(5, lease: .seconds(2)) { options in
+            (options.tags["c"], options.writeInterval) = (["nofailover"], .milliseconds(50))
+        }
+        settle(herd)
+        let primary = try #require(herd.primary)
+        let source = herd.machine(primary).index
+        for other in herd.world.machines where other.id != "c" {
+            herd.world.network.cut(source, other.index, .replication)
+        }
+        herd.run(for: .milliseconds(500))
+        herd.world.network.cut(source, herd.machine("c").index, .replication)
+        herd.run(for: .milliseconds(10))
+        let fullest = herd.machine("c").postgres.position.lsn
+        take(.replicationPassword, herd, at: primary)
+        herd.run(for: .milliseconds(100))
+        herd.crash(primary)
+        #expect(herd.run(within: .seconds(30)) { $0.primary != nil } != nil, "\(herd.traceTail)")
+        #expect(herd.document?.credentials.replicationPassword != "r")
+        #expect(try #require(herd.document?.lineages.last?.switchLSN) >= fullest)
+        #expect(herd.violation == nil, "\(herd.traceTail)")
+    }
+
     @Test func aSecondRotationWaitsForTheMemberThatMissedTheFirst() throws {
         let herd = whole(before: .secret, members: 4)
         let primary = try #require(herd.primary)

@@ -96,6 +96,7 @@ SWEEPS = (
     "HistoryTests/aHerdComesThrough",
     "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
     "RegionMoveTests/aLossAtAnyStep",
+    "SecurityTests/aLossAtAnyMoment",
 )
 NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
 MANUAL = ("^PackageTests.ManualTests/",)
