@@ -36,7 +36,8 @@ public enum ControlAnswer: Equatable, Sendable {
 ///     ← {"data":{"cluster":"main"}}
 ///     ← {"exit":0,"reason":null}
 enum ControlFrame {
-    static let requestLimit = 64 * 1024
+    /// Access rules travel as JSON within JSON, where one byte may take four.
+    static let requestLimit = 256 * 1024
     static let answerLimit = 4 * 1024 * 1024
     private static let dataStart = Array(#"{"data":"#.utf8)
 

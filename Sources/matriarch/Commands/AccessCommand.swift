@@ -1,9 +1,104 @@
 import Config
 import Control
+import FoundationEssentials
+import Glibc
+import Platform
+import Postgres
+import Supervision
 
+/// `matriarch access set|show|check|reset`.
 struct AccessCommand {
     let conversation: Conversation
     let configuration: Configuration
 
-    func run() -> ExitCode { .refused }
+    private var invocation: Invocation { conversation.invocation }
+
+    func run() -> ExitCode {
+        let commands: [CommandID: () -> ExitCode] = [
+            .accessSet: set, .accessShow: show, .accessCheck: check, .accessReset: { change(conversation) },
+        ]
+        return commands[invocation.entry.id]?() ?? .usage
+    }
+
+    // MARK: changing
+
+    /// The files are read here, with the operator's rights. Their content travels in place of the operand.
+    private func set() -> ExitCode {
+        var request = invocation
+        do {
+            let path = { (word: String) in word == "-" ? "/dev/stdin" : word }
+            let proposal = try AccessProposal(
+                rulesPath: path(invocation["file"] ?? ""), identPath: invocation["ident"].map(path))
+            request.arguments["file"] = String(decoding: try JSONEncoder().encode(proposal), as: UTF8.self)
+        } catch {
+            Transcript.complain("matriarch: \(error)\n")
+            return .refused
+        }
+        return change(Conversation(socketPath: conversation.socketPath, invocation: request))
+    }
+
+    private func change(_ conversation: Conversation) -> ExitCode {
+        let isDryRun = invocation.has("dry-run")
+        if isDryRun || (!invocation.has("yes") && isatty(STDIN_FILENO) == 1) {
+            let (code, preview) = conversation.askForChange(
+                conversation.agentArguments.merging(["dry-run": "true"]) { $1 })
+            guard let preview else { return code }
+            if isDryRun {
+                conversation.show(preview)
+                return .done
+            }
+            let warnings = preview.answer.lines.filter { $0.hasPrefix("warning: ") }.map { $0 + "\n" }
+            guard warnings.isEmpty || Conversation.confirm(warnings.joined()) else { return .refused }
+        }
+        var away: [String] = []
+        let closing = "The change is in force on all reachable members"
+        let code = ChangeCommand(conversation).run(closing: closing, isRepeatable: true) { report in
+            away = report.security?.pending ?? []
+            return !report.members.contains { $0.reachable && away.contains($0.name) }
+        }
+        if !away.isEmpty {
+            let names = away.joined(separator: ", ")
+            Transcript.complain(
+                "warning: not in force yet on \(names): a member catches up when it is back\n")
+        }
+        return code
+    }
+
+    // MARK: telling
+
+    /// Asks the agent. With `--json` the answer is printed as it is, and otherwise by `print`.
+    private func ask<Answer: Decodable>(print: (Answer) -> Void, _ code: (Answer) -> ExitCode) -> ExitCode {
+        let (json, ended, complaint) = conversation.answer(
+            to: invocation.entry.id, conversation.agentArguments)
+        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
+        guard let json else { return ended }
+        guard let answer = try? JSONDecoder().decode(Answer.self, from: Data(json)) else {
+            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
+            return .refused
+        }
+        if invocation.wantsJSON { StandardOutput.say(json: json) } else { print(answer) }
+        return code(answer)
+    }
+
+    private func show() -> ExitCode {
+        ask { (listing: AccessListing) in
+            StandardOutput.say(invocation.has("maps") ? listing.ident : listing.rules)
+            guard listing.isRedacted else { return }
+            Transcript.complain("note: only root and the agent's user see secrets and the rules' comments\n")
+        } _: { _ in
+            .done
+        }
+    }
+
+    private func check() -> ExitCode {
+        ask { (decision: AccessDecision) in
+            let verdict = decision.allowed ? "allowed" : "refused"
+            let place = decision.line.map { "line \($0)" } ?? "a line of the agents"
+            conversation.tell(
+                decision.text.map { "\(verdict) by \(place): \($0)" } ?? "refused: no line matches")
+            if let remark = decision.remark { conversation.tell(remark) }
+        } _: {
+            $0.allowed ? .done : .refused
+        }
+    }
 }

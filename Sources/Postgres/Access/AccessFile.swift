@@ -1,0 +1,164 @@
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// An operator's pg_hba.conf or pg_ident.conf as one text: UTF-8, LF, includes and `@` lists in place.
+public struct AccessFile: Hashable, Codable, Sendable {
+    /// From the line `start` of the text on, the lines are those of `file` from `line` on.
+    private struct Origin: Hashable, Codable {
+        let start: Int
+        let file: String
+        let line: Int
+
+        private enum CodingKeys: String, CodingKey {
+            case start = "start"
+            case file = "file"
+            case line = "line"
+        }
+    }
+
+    public private(set) var text = ""
+    private var origins: [Origin] = []
+    private var lineCount = 0
+    private var fileCount = 0
+
+    private enum CodingKeys: String, CodingKey {
+        case text = "text"
+        case origins = "origins"
+    }
+
+    /// As in Postgres.
+    private static let deepest = 10
+    private static let mostFiles = 256
+    private static let tooLarge =
+        "rules and maps may take at most \(AccessPolicy.mostBytes) bytes, with comments and includes"
+
+    /// Reads with the caller's rights. Paths in a file are relative to that file.
+    public init(path: String) throws(AccessError) { try append(path, depth: 0, namedAt: nil) }
+
+    /// The error with the operator's file and line in place of the line of the text.
+    public func locate(_ error: AccessError) -> AccessError {
+        var error = error
+        guard let line = error.line, let origin = origins.last(where: { $0.start <= line }) else {
+            error.file = origins.first?.file
+            return error
+        }
+        (error.file, error.line) = (origin.file, origin.line + line - origin.start)
+        return error
+    }
+
+    private typealias Mention = (file: String, line: Int)
+
+    private mutating func append(_ path: String, depth: Int, namedAt: Mention?) throws(AccessError) {
+        for var line in try lines(of: path, depth: depth, namedAt: namedAt) {
+            let here = (file: path, line: line.number)
+            if line.fields.count == 2, let keyword = line.fields[0].first?.value,
+                ["include", "include_if_exists", "include_dir"].contains(keyword)
+            {
+                try add(["# \(AccessLine.text(of: line.fields)):"], from: here)
+                let target = Self.resolve(line.fields[1][0].value, beside: path)
+                for file in try Self.files(keyword, target, namedAt: here) {
+                    try append(file, depth: depth + 1, namedAt: here)
+                }
+            } else if line.fields.joined().contains(where: { $0.file != nil }) {
+                for index in line.fields.indices {
+                    line.fields[index] = try expand(line.fields[index], depth: depth, at: here)
+                }
+                // The space keeps a backslash at the end from continuing the line.
+                let whole = AccessLine.text(of: line.fields) + (line.comment.map { "  #" + $0 } ?? "")
+                try add([whole + (whole.utf8.last == UInt8(ascii: "\\") ? " " : "")], from: here)
+            } else {
+                // The last line of a file must not continue into the next file.
+                let isOpen = line.source.last?.utf8.last == UInt8(ascii: "\\")
+                try add(line.source + (isOpen ? [""] : []), from: here)
+            }
+        }
+    }
+
+    private mutating func add(_ lines: [String], from place: Mention) throws(AccessError) {
+        let start = lineCount + 1
+        let follows = origins.last.map { $0.file == place.file && $0.line + start - $0.start == place.line }
+        if follows != true { origins.append(Origin(start: start, file: place.file, line: place.line)) }
+        for line in lines { text += line + "\n" }
+        lineCount += lines.count
+        if text.utf8.count > AccessPolicy.mostBytes {
+            throw AccessError(file: place.file, line: place.line, Self.tooLarge)
+        }
+    }
+
+    private mutating func expand(
+        _ words: [AccessWord], depth: Int, at place: Mention
+    ) throws(AccessError) -> [AccessWord] {
+        var expanded: [AccessWord] = []
+        for word in words {
+            guard let name = word.file else {
+                expanded.append(word)
+                continue
+            }
+            let path = Self.resolve(name, beside: place.file)
+            let before = expanded.count
+            for line in try lines(of: path, depth: depth + 1, namedAt: place) {
+                expanded += try expand(Array(line.fields.joined()), depth: depth + 1, at: (path, line.number))
+            }
+            if expanded.count == before, words.count == 1 {
+                throw AccessError(file: place.file, line: place.line, "\(path) holds no name")
+            }
+            if expanded.count > AccessPolicy.mostBytes { throw AccessError(file: path, Self.tooLarge) }
+        }
+        return expanded
+    }
+
+    private static func resolve(_ name: String, beside file: String) -> String {
+        name.hasPrefix("/") || !file.contains("/") ? name : Files.directory(of: file) + "/" + name
+    }
+
+    private static func files(
+        _ keyword: String, _ path: String, namedAt place: Mention
+    ) throws(AccessError) -> [String] {
+        if keyword == "include" { return [path] }
+        if keyword == "include_if_exists" { return access(path, F_OK) != 0 && errno == ENOENT ? [] : [path] }
+        do {
+            return try Files.list(path).filter { $0.hasSuffix(".conf") && !$0.hasPrefix(".") }
+                .sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
+                .map { path + "/" + $0 }.filter { !Files.isDirectory($0) }
+        } catch {
+            throw AccessError(file: place.file, line: place.line, "\(path) can't be read: \(error.reason)")
+        }
+    }
+
+    private mutating func lines(
+        of path: String, depth: Int, namedAt place: Mention?
+    ) throws(AccessError) -> [AccessLine] {
+        func failure(_ reason: String) -> AccessError {
+            guard let place else { return AccessError(file: path, reason) }
+            return AccessError(file: place.file, line: place.line, "\(path): \(reason)")
+        }
+        fileCount += 1
+        if depth > Self.deepest { throw failure("files may include each other at most \(Self.deepest) deep") }
+        if fileCount > Self.mostFiles { throw failure("at most \(Self.mostFiles) files may be included") }
+        let bytes: [UInt8]
+        do { bytes = try Files.readAll(path, limit: 4 * AccessPolicy.mostBytes) } catch {
+            throw failure(error.code == EFBIG ? Self.tooLarge : "the file can't be read: \(error.reason)")
+        }
+        do { return try AccessLine.all(in: try Self.decode(bytes)) } catch {
+            throw AccessError(file: path, line: error.line, error.reason)
+        }
+    }
+
+    private static func decode(_ bytes: [UInt8]) throws(AccessError) -> String {
+        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) || bytes.prefix(4).contains(0)
+        {
+            throw AccessError("the file is UTF-16, UTF-32 or no text: save it as UTF-8")
+        }
+        let body = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
+        var lines: [String] = []
+        for var line in body.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
+            while line.last == UInt8(ascii: "\r") { line.removeLast() }
+            guard let text = String(validating: line, as: UTF8.self) else {
+                throw AccessError(line: lines.count + 1, "the line is not UTF-8: save the file as UTF-8")
+            }
+            lines.append(text)
+        }
+        return lines.joined(separator: "\n")
+    }
+}

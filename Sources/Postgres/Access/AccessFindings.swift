@@ -1,0 +1,73 @@
+internal import Platform
+public import Supervision
+
+extension PostgresInstance {
+    /// What `doctor` says of who may log in. This call waits, and must not run on the control thread.
+    public func accessFindings(within budget: Duration) -> [Finding] {
+        var findings: [Finding] = []
+        do {
+            let generated = try Files.readText(AccessRules.hbaFile(self))
+            if let failure = AccessRules.failure(in: generated) {
+                let remedy = "correct the rules with `matriarch access set`, or this machine and restart it"
+                findings.append(Finding(.alarm, "access", failure, remedy: remedy))
+            }
+            let rules = try HBARule.all(in: generated)
+            let matcher = try AccessMatcher(self, until: Deadline.after(budget))
+            findings += try tlsFindings(rules, matcher) + slotFindings(matcher)
+            // The roles are the same on all members.
+            if try matcher.query("select pg_is_in_recovery()").value == "f" {
+                findings += try superuserFindings(rules, matcher)
+            }
+        } catch {
+            findings.append(Finding(.note, "access", "the access rules could not be examined: \(error)"))
+        }
+        return findings
+    }
+
+    private func tlsFindings(_ rules: [HBARule], _ matcher: AccessMatcher) throws -> [Finding] {
+        guard
+            let line = rules.filter({ $0.kind == .hostssl }).compactMap({ ClientRules.origin(of: $0.line) })
+                .min(),
+            try matcher.query("show ssl").value == "off"
+        else { return [] }
+        return [
+            Finding(
+                .warning, "access", "line \(line) of the rules is hostssl, and matches no client: ssl is off",
+                remedy: "matriarch config set tls=on")
+        ]
+    }
+
+    private func superuserFindings(_ rules: [HBARule], _ matcher: AccessMatcher) throws -> [Finding] {
+        try matcher.superusers().compactMap { role in
+            let opening = try matcher.openings(in: rules, for: role.name).first { rule, network in
+                network.length <= 1
+                    && (role.hasPassword || !["scram-sha-256", "md5", "password"].contains(rule.method))
+            }
+            guard let rule = opening?.rule else { return nil }
+            let line = ClientRules.origin(of: rule.line)
+            return Finding(
+                rule.method == "trust" ? .warning : .note, "access",
+                "the superuser \(role.name) may log in from anywhere"
+                    + (line.map { ", by line \($0) of the rules (\(rule.method))" } ?? ": no rules are set"),
+                remedy: "matriarch access show > rules.conf; name the networks for \(role.name) there; "
+                    + "matriarch access set rules.conf")
+        }
+    }
+
+    private func slotFindings(_ matcher: AccessMatcher) throws -> [Finding] {
+        let statement = """
+            select slot_name from pg_replication_slots
+            where slot_type = 'physical' and not temporary and slot_name not like 'matriarch\\_%'
+            order by 1 limit 20
+            """
+        return try matcher.query(statement).cells.map { row in
+            Finding(
+                .note, "slots",
+                "the physical slot \(row[0] ?? "") is on this member only: after a failover the new "
+                    + "primary has kept no WAL for its consumer, and here it keeps WAL until it is dropped",
+                remedy:
+                    "let the consumer name all members at port \(port) with target_session_attrs=primary, "
+                    + "and create its slot where it is missing (pg_receivewal --create-slot --if-not-exists)")
+        }
+    }
+}

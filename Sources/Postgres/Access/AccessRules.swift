@@ -1,0 +1,249 @@
+internal import Platform
+internal import Supervision
+
+/// Writes our own pg_hba and pg_ident, in place of the data directory's (docs/internals/access.md).
+struct AccessRules {
+    private static let map = "matriarch"
+    /// The operator's maps must not add to these.
+    static let ownMaps = [map, "members"]
+
+    private static let heading = "# Written by matriarchd; changes are lost."
+    private static let aliasHeading =
+        "# The cluster's rules for clients of the proxy, by the alias of their address."
+    private static let rulesHeading = "# The cluster's rules. What no line allows is refused."
+    private static let failureHeading = "# No client may log in: "
+
+    /// The time in which the proxy notices a changed file of classes.
+    private static let proxyDelay = Duration.milliseconds(300)
+
+    static func hbaFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_hba.conf") }
+    static func identFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_ident.conf") }
+    /// This marker exists from before a change of the operator's rules until Postgres has loaded it.
+    private static func pendingMarker(_ instance: PostgresInstance) -> String {
+        instance.runtimeDirectory + "/access-pending"
+    }
+
+    private let configuration: ManagedConfiguration
+    private let instance: PostgresInstance
+    private let isRunning: Bool
+    /// The present pg_hba.
+    private let present: String
+    /// Nil without rules.
+    private var client: ClientRules?
+    /// Nil where Postgres need not know where clients come from.
+    private var classes: ClientClasses?
+    /// Why the rules are left out.
+    private var failure: String?
+
+    private init(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws {
+        for name in configuration.credentials.roles where name.contains(where: { $0 == "\"" || $0.isNewline })
+        {
+            throw PostgresError.refused(
+                "writing pg_hba", "the role name '\(name)' holds a quote or a line break")
+        }
+        (self.configuration, self.instance) = (configuration, instance)
+        isRunning = Postmaster.find(instance) != nil
+        present = (try? Files.readText(Self.hbaFile(instance))) ?? ""
+        guard let security = configuration.security, let policy = security.access else { return }
+        let own = try OwnNetworks.read()
+        // Rules that failed are tried again at a start, and in a new revision.
+        if isRunning, present.contains(revisionLine + "\n") { failure = Self.reason(in: present) }
+        if failure == nil { take(policy, own) }
+        guard failure != nil else { return }
+        // Postgres would not start with such rules, and a reload would keep the former ones.
+        client = ClientRules()
+        classes = security.needsClientAddress ? try ClientClasses([], own) : nil
+    }
+
+    private var revisionLine: String { "# Tried in revision \(configuration.security?.revision ?? 0)." }
+
+    private mutating func take(_ policy: AccessPolicy, _ own: OwnNetworks) {
+        do throws(AccessError) {
+            let rules = try ClientRules(policy)
+            try rules.check(on: instance.version)
+            if !isRunning || !isWritten(rules), case .refused(let error) = TrialServer(instance).load(rules) {
+                throw error
+            }
+            if configuration.security?.needsClientAddress == true {
+                classes = try ClientClasses(rules.rules, own)
+            }
+            client = rules
+        } catch { failure = "Postgres can't load \(error)" }
+    }
+
+    private func isWritten(_ rules: ClientRules) -> Bool {
+        let ident = (try? Files.readText(Self.identFile(instance))) ?? ""
+        return present.hasSuffix(Self.text([Self.rulesHeading] + rules.hbaLines))
+            && ident.hasSuffix(Self.text(rules.identLines))
+    }
+
+    // MARK: writing
+
+    /// Writes both files. After the reload, `finish` must follow.
+    ///
+    /// - Returns: whether Postgres must reload them.
+    static func write(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws -> Bool {
+        try AccessRules(configuration, instance).write()
+    }
+
+    private func write() throws -> Bool {
+        let inUse = try? Files.readText(ClientClasses.file(instance))
+        var former: [String] = []
+        if !isRunning {
+            try writeClasses()
+        } else if inUse == nil {
+            // The present rules name no address, so they treat the aliases rightly.
+            if try writeClasses() { Deadline.pause(Self.proxyDelay) }
+        } else if let classes, let inUse, inUse != classes.text, failure == nil {
+            let section = present.firstRange(of: Self.aliasHeading).map { present[$0.lowerBound...] } ?? ""
+            // If somebody has damaged the file, the former aliases are refused.
+            former = classes.formerLines(of: inUse, in: (try? HBARule.all(in: String(section))) ?? [])
+        }
+        return try writeFiles(former: former) || Files.exists(Self.pendingMarker(instance))
+    }
+
+    private func writeFiles(former: [String]) throws -> Bool {
+        let login = ReplicationLogin(configuration, instance)
+        let names =
+            Self.identText(configuration.credentials) + login.identLines + Self.text(client?.identLines ?? [])
+        let rules = hbaText(login, former: former)
+        let isSame = rules == present && names == (try? Files.readText(Self.identFile(instance)))
+        if !isSame, client != nil || present.contains(Self.rulesHeading) {
+            try Files.replace(Self.pendingMarker(instance), "")
+        }
+        let ident = try Files.replaceIfDifferent(Self.identFile(instance), names)
+        return try Files.replaceIfDifferent(Self.hbaFile(instance), rules) || ident
+    }
+
+    /// - Returns: whether the proxy's file changed.
+    @discardableResult
+    private func writeClasses() throws -> Bool {
+        let path = ClientClasses.file(instance)
+        if let classes { return try Files.replaceIfDifferent(path, classes.text) }
+        guard Files.exists(path) else { return false }
+        try Files.removeDurably(path)
+        return true
+    }
+
+    /// Ends a change once Postgres has loaded the files: the proxy gets the new classes, and the lines for
+    /// the former ones go.
+    static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
+        let instance = context.instance
+        if Files.exists(pendingMarker(instance)) || Files.exists(ClientClasses.file(instance)) {
+            let rules = try AccessRules(configuration, instance)
+            if try rules.writeClasses(), rules.classes != nil { Deadline.pause(proxyDelay) }
+            if try rules.writeFiles(former: []) {
+                _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
+                // The postmaster has handled the signal before it accepts the second session after it.
+                _ = try context.openSession()
+                try SettingsReload(context: context).checkFiles(try context.openSession())
+            }
+            if Files.exists(pendingMarker(instance)) { try Files.removeDurably(pendingMarker(instance)) }
+        }
+        let failure = failure(in: try Files.readText(hbaFile(instance)))
+        if context.verified.isNews("access", failure), let failure { context.note(failure) }
+    }
+
+    // MARK: the text
+
+    private func hbaText(_ login: ReplicationLogin, former: [String]) -> String {
+        guard let client else { return Self.hbaText(configuration, login) }
+        let admin = Self.quoted(configuration.credentials.adminRole)
+        let replication = Self.quoted(configuration.credentials.replicationRole)
+        var lines = [
+            Self.heading,
+            "# The agents' roles. Each of their logins is decided here.",
+            "local  all,replication  \(admin)  peer map=\(Self.map)",
+            "host  all,replication  \(admin)  all  reject",
+            "local  all  \(replication)  scram-sha-256",
+            "local  replication  \(replication)  reject",
+            "host  all,replication  \(replication)  \(ClientClasses.range)  reject",
+        ]
+        lines += Self.memberLines(configuration, login)
+        if let failure { lines += [Self.failureHeading + failure + ".", revisionLine] }
+        if let classes { lines += [Self.aliasHeading] + former + classes.hbaLines }
+        return Self.text(lines + [Self.rulesHeading] + client.hbaLines)
+    }
+
+    /// The file of a cluster without rules. Passwords over the network by SCRAM only, never by trust: a proxy
+    /// in front hides where a client comes from.
+    static func hbaText(_ configuration: ManagedConfiguration, _ login: ReplicationLogin) -> String {
+        let admin = quoted(configuration.credentials.adminRole)
+        let own = [
+            heading,
+            "# The agent's own role: its system user over the unix socket, nobody over the network.",
+            "local  all,replication  \(admin)  peer map=\(map)",
+            "local  all  all  scram-sha-256",
+            "local  replication  all  reject",
+            "host  all,replication  \(admin)  all  reject",
+            "# WAL goes to members only; a database connection of the same role serves pg_rewind.",
+        ]
+        let others = [
+            "host  replication  all  all  reject", "# People and applications.",
+            "host  all  all  all  scram-sha-256",
+        ]
+        return text(own + memberLines(configuration, login) + others)
+    }
+
+    private static func memberLines(_ configuration: ManagedConfiguration, _ login: ReplicationLogin)
+        -> [String]
+    {
+        let role = quoted(configuration.credentials.replicationRole)
+        let members = sources(configuration.memberAddresses)
+        return members.map { "\(login.kind)  all,replication  \(role)  \($0)  \(login.method)" }
+            + ["host  all,replication  \(role)  all  reject"]
+    }
+
+    static func identText(_ credentials: Credentials) -> String {
+        text([heading, "\(map)  \(quoted(OwnUser.name))  \(quoted(credentials.adminRole))"])
+    }
+
+    static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
+
+    // MARK: reading
+
+    /// What a generated pg_hba says of rules that it leaves out.
+    static func failure(in hba: String) -> String? {
+        reason(in: hba).map { "no client may log in here, since \($0)" }
+    }
+
+    private static func reason(in hba: String) -> String? {
+        hba.split(separator: "\n").first { $0.hasPrefix(failureHeading) }
+            .map { String($0.dropFirst(failureHeading.count).dropLast()) }
+    }
+
+    /// The role that this data directory knows us by; nil before it was ever configured.
+    static func adminRole(of instance: PostgresInstance) -> String? {
+        guard let text = try? Files.readText(identFile(instance)) else { return nil }
+        for line in text.split(separator: "\n") where line.hasPrefix(map) {
+            let parts = line.split(separator: "\"")
+            if parts.count == 4 { return String(parts[3]) }
+        }
+        return nil
+    }
+
+    /// Members' addresses as pg_hba writes them, in order and each once.
+    static func sources(_ addresses: [String]) -> [String] {
+        var sources: Set<String> = []
+        for address in addresses {
+            if address.contains(":") {
+                sources.insert("\(address)/128")
+            } else if address.split(separator: ".").count == 4,
+                address.allSatisfy({ $0.isNumber || $0 == "." })
+            {
+                sources.insert("\(address)/32")
+                // From one loopback address to another the kernel takes 127.0.0.1 as the source.
+                if address.hasPrefix("127.") { sources.insert("127.0.0.1/32") }
+            } else {
+                sources.insert(quoted(address))
+            }
+        }
+        return sources.sorted()
+    }
+
+    private static func quoted(_ name: String) -> String { "\"\(name)\"" }
+}
+
+extension Credentials {
+    var roles: [String] { [operatorRole, adminRole, replicationRole] }
+}

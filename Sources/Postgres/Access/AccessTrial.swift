@@ -1,0 +1,90 @@
+internal import Platform
+public import Supervision
+
+/// Whether the Postgres of this node would take new access rules. Tried before anything is changed.
+public struct AccessTrial: Hashable, Codable, Sendable {
+    public var objection: AccessError?
+    /// Why the rules could not be tried.
+    public var obstacle: String?
+    /// What the rules would do that the operator may not expect.
+    public var warnings: [AccessError] = []
+
+    private enum CodingKeys: String, CodingKey {
+        case objection = "objection"
+        case obstacle = "obstacle"
+        case warnings = "warnings"
+    }
+
+    public init(obstacle: String? = nil) { self.obstacle = obstacle }
+}
+
+extension PostgresInstance {
+    /// This call waits, and must not run on the control thread.
+    ///
+    /// - Parameter isPooled: clients reach this node's Postgres through a pooler.
+    public func trial(of policy: AccessPolicy, isPooled: Bool) -> AccessTrial {
+        var trial = AccessTrial()
+        do {
+            let client = try ClientRules(policy)
+            _ = try ClientClasses(client.rules, try OwnNetworks.read())
+            guard Files.exists(data("global/pg_control")) else {
+                return AccessTrial(obstacle: "it has no data")
+            }
+            try client.check(on: version)
+            let server = TrialServer(self)
+            switch server.load(client) {
+            case .loaded: break
+            case .refused(let error): throw error
+            case .unknown(let reason): return AccessTrial(obstacle: reason)
+            }
+            if let rule = client.rules.first(where: { $0.kind == .hostssl }),
+                try server.setting("ssl") != "on"
+            {
+                throw AccessError(
+                    line: rule.line.number,
+                    "hostssl matches no client while ssl is off: first run `matriarch config set tls=on`")
+            }
+            trial.warnings = client.rules.compactMap { warning(about: $0, client) } + reachWarnings(client)
+            if isPooled, policy.dependsOnAddress { trial.warnings.append(Self.poolerWarning) }
+        } catch let error as AccessError {
+            trial.objection = error
+        } catch { trial.obstacle = "\(error)" }
+        return trial
+    }
+
+    private static let poolerWarning = AccessError(
+        "for clients of the pooler the addresses in the rules have no effect, since Postgres sees the "
+            + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
+
+    private func warning(about rule: HBARule, _ client: ClientRules) -> AccessError? {
+        let line = rule.line.number
+        if rule.kind != .local, rule.method == "ident" {
+            return AccessError(
+                line: line, "ident works only at port \(port): through a proxy this line rejects its clients")
+        }
+        if let map = rule.options.first(where: { $0.name == "map" })?.setting,
+            !client.maps.contains(where: { $0.fields[0][0].spells(map) })
+        {
+            return AccessError(
+                line: line, "there is no map \(map), so nobody passes: give it with --ident FILE")
+        }
+        guard rule.kind != .local, rule.method == "trust" else { return nil }
+        return AccessError(line: line, "trust lets these clients in without a password")
+    }
+
+    private func reachWarnings(_ client: ClientRules) -> [AccessError] {
+        do {
+            let matcher = try AccessMatcher(self, until: Deadline.after(.seconds(2)))
+            func isShutOut(_ user: String?) throws -> Bool {
+                try matcher.openings(in: client.rules, for: user).allSatisfy(\.network.isLoopback)
+            }
+            if try isShutOut(nil) { return [AccessError("no line lets anybody in from another machine")] }
+            guard try matcher.superusers().allSatisfy({ try isShutOut($0.name) }) else { return [] }
+            return [AccessError("no line lets a superuser in from another machine")]
+        } catch {
+            // Only a warning is missing then, and the other members give it too.
+            Log.info("the agent can't query the roles of Postgres", [("error", "\(error)")])
+            return []
+        }
+    }
+}

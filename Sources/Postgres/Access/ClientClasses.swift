@@ -1,0 +1,93 @@
+internal import Platform
+
+/// The classes of client addresses that the rules tell apart (docs/internals/access.md).
+///
+/// A class is a network without the smaller networks that other rules name. The proxy beside the server
+/// connects from the class's alias.
+struct ClientClasses {
+    static let range = IPNetwork([127, 128, 0, 0], length: 9)
+    /// Limits of the generated lines. Postgres goes through them at each login.
+    static let mostLines = 5000
+    private static let mostBytes = 400 << 10
+
+    /// Sorted by network.
+    private(set) var classes: [(network: IPNetwork, alias: IPNetwork)] = []
+    /// Each rule for the aliases of its networks, and then a refusal of all aliases.
+    private(set) var hbaLines: [String] = []
+
+    static func file(_ instance: PostgresInstance) -> String { instance.runtimeDirectory + "/client-classes" }
+
+    init(_ rules: [HBARule], _ own: OwnNetworks) throws(AccessError) {
+        let networks = Set(IPNetwork.everywhere + rules.flatMap { $0.networks(own) }).sorted()
+        var taken: Set<IPNetwork> = []
+        for (index, network) in networks.enumerated() {
+            // The alias depends on exactly the addresses of the class, so it never changes its meaning.
+            var holes: [IPNetwork] = []
+            for inner in networks[(index + 1)...].prefix(while: network.contains)
+            where holes.last?.contains(inner) != true { holes.append(inner) }
+            var name = ([network] + holes).map(\.description).joined(separator: " ")
+            while !taken.insert(Self.alias(name)).inserted { name += "+" }
+            classes.append((network, Self.alias(name)))
+        }
+        var size = 0
+        for rule in rules {
+            let named = rule.networks(own)
+            let aliases =
+                rule.address == .all
+                ? [Self.range]
+                : classes.filter { one in named.contains { $0.contains(one.network) } }.map(\.alias)
+            for alias in aliases {
+                // An ident server would name the user of the proxy.
+                let text = ClientRules.marked(
+                    rule.text(from: alias, rejecting: rule.method == "ident"), rule.line)
+                size += text.utf8.count
+                hbaLines.append(text)
+            }
+            guard hbaLines.count <= Self.mostLines, size <= Self.mostBytes else {
+                throw AccessError(
+                    line: rule.line.number,
+                    "a rule is repeated for each smaller network that other rules name, and that makes more "
+                        + "than \(Self.mostLines) lines or \(Self.mostBytes) bytes: write `all` as the "
+                        + "address of rules for everybody, or name fewer networks")
+            }
+        }
+        hbaLines.append(Self.refusal(of: Self.range))
+    }
+
+    /// FNV-1a. The last byte is never 0 or 255, so no alias is a broadcast address.
+    private static func alias(_ name: String) -> IPNetwork {
+        let hash = name.utf8.reduce(UInt32(2_166_136_261)) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        let (high, middle) = (UInt8(truncatingIfNeeded: hash >> 24), UInt8(truncatingIfNeeded: hash >> 16))
+        return IPNetwork([127, 128 | high, middle, UInt8(1 + (hash & 0xFFFF) % 254)], length: 32)
+    }
+
+    private static func refusal(of aliases: IPNetwork) -> String {
+        "host  all,replication  all  \(aliases)  reject"
+    }
+
+    /// The file that the proxy reads.
+    var text: String { classes.map { "\($0.network) \($0.alias.host)\n" }.joined() }
+
+    /// The lines that keep the former rules for the aliases that the proxy still uses and these classes lack.
+    ///
+    /// - Parameters:
+    ///   - former: the proxy's present file.
+    ///   - generated: the present lines for aliases.
+    func formerLines(of former: String, in generated: [HBARule]) -> [String] {
+        let current = Set(classes.map(\.alias))
+        let gone = former.split(separator: "\n")
+            .compactMap { $0.split(separator: " ").last.flatMap { IPNetwork(address: String($0)) } }
+            .filter { !current.contains($0) }
+        var (lines, size): ([String], Int) = ([], 0)
+        for alias in gone {
+            for rule in generated
+            where rule.address == .network(alias) || rule.address == .network(Self.range) {
+                guard ClientRules.origin(of: rule.line) != nil, size < Self.mostBytes else { break }
+                lines.append(rule.text(from: alias) + "  #" + (rule.line.comment ?? ""))
+                size += lines[lines.count - 1].utf8.count
+            }
+            lines.append(Self.refusal(of: alias))
+        }
+        return lines
+    }
+}

@@ -1,0 +1,131 @@
+public import Supervision
+
+/// The operator's rules and user name maps, parsed and checked for all that needs no Postgres.
+struct ClientRules {
+    var rules: [HBARule] = []
+    var maps: [AccessLine] = []
+
+    /// No client may log in.
+    init() {}
+
+    init(rules text: String, ident: String) throws(AccessError) {
+        if text.utf8.count + ident.utf8.count > AccessPolicy.mostBytes {
+            throw AccessError("rules and maps may take at most \(AccessPolicy.mostBytes) bytes together")
+        }
+        rules = try HBARule.all(in: text)
+        for rule in rules {
+            if let reason = Self.objection(to: rule) { throw AccessError(line: rule.line.number, reason) }
+        }
+        if rules.isEmpty {
+            throw AccessError(
+                "there is no rule: `matriarch access reset` goes back to the default, and "
+                    + "`host all all all reject` refuses everybody")
+        }
+        do { maps = try AccessLine.all(in: ident).filter { !$0.fields.isEmpty } } catch {
+            throw error.inIdent
+        }
+        for map in maps {
+            if let reason = Self.objection(toMap: map) { throw AccessError(line: map.number, reason).inIdent }
+        }
+    }
+
+    init(_ policy: AccessPolicy) throws(AccessError) {
+        try self.init(rules: policy.rules, ident: policy.ident)
+    }
+
+    private static let unread = "a list of names with @ must be read by `matriarch access set`"
+
+    private static func objection(to rule: HBARule) -> String? {
+        if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
+        if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
+            return
+                "the value of \(hidden.name) is hidden: take the rules from `matriarch access show` as root"
+        }
+        if case .name(let name) = rule.address {
+            return "\"\(name)\" is not an IP address, and behind a proxy Postgres can't look up a client's "
+                + "host name: write the host's addresses, such as 10.1.2.3/32"
+        }
+        if case .network(let network) = rule.address, ClientClasses.range.contains(network) {
+            return "\(ClientClasses.range) is reserved for the proxy: write the clients' own addresses"
+        }
+        return nil
+    }
+
+    private static func objection(toMap line: AccessLine) -> String? {
+        guard line.fields.count == 3, line.fields.allSatisfy({ $0.count == 1 }) else {
+            return "the form is MAP SYSTEM-USER ROLE: put a name with spaces or commas in double quotes"
+        }
+        if line.fields.joined().contains(where: { $0.file != nil }) { return unread }
+        let name = line.fields[0][0].value
+        return AccessRules.ownMaps.contains(name)
+            ? "the map \(name) is the agents' own: take another name" : nil
+    }
+
+    /// Before version 16, Postgres takes these words for plain names without an error, and so a `reject`
+    /// would match nobody.
+    func check(on version: PostgresVersion) throws(AccessError) {
+        guard version.major < 16 else { return }
+        let need = "needs PostgreSQL 16, and this is \(version.major): list the names"
+        if let rule = rules.first(where: { ($0.databases + $0.users).contains { $0.pattern != nil } }) {
+            throw AccessError(line: rule.line.number, "a regular expression \(need)")
+        }
+        for map in maps {
+            let role = map.fields[2][0]
+            guard role.pattern != nil || role.group != nil || role.isKeyword("all") else { continue }
+            throw AccessError(line: map.number, "all, a group or a regular expression as role \(need)")
+                .inIdent
+        }
+    }
+
+    /// False when all clients over TCP meet the same rules in the same order.
+    var dependsOnAddress: Bool {
+        let remote = rules.filter { $0.kind != .local }
+        let own = OwnNetworks()
+        let isNarrow = { (rule: HBARule) in rule.networks(own).first?.length != 0 || rule.method == "ident" }
+        if remote.contains(where: isNarrow) { return true }
+        let families = IPNetwork.everywhere.map { family in
+            remote.filter { $0.networks(own).contains(family) }.map { $0.text(from: ClientClasses.range) }
+        }
+        return families[0] != families[1]
+    }
+
+    /// The comment by which a generated line names the operator's line.
+    static let originMark = " line "
+
+    /// The rules, a line each.
+    var hbaLines: [String] { rules.map { Self.marked(AccessLine.text(of: $0.line.fields), $0.line) } }
+    var identLines: [String] { maps.map { Self.marked(AccessLine.text(of: $0.fields), $0) } }
+
+    /// The comment also keeps a backslash at the end from continuing the line.
+    static func marked(_ text: String, _ origin: AccessLine) -> String {
+        "\(text)  #\(originMark)\(origin.number)"
+    }
+
+    /// The operator's line that a generated line comes from.
+    static func origin(of line: AccessLine) -> Int? {
+        line.comment.flatMap { $0.hasPrefix(originMark) ? Int($0.dropFirst(originMark.count)) : nil }
+    }
+}
+
+extension AccessPolicy {
+    /// Checks what needs no Postgres. The lines of an error count in these texts; see `AccessFile.locate`.
+    public static func checked(rules: String, ident: String) throws(AccessError) -> AccessPolicy {
+        let parsed = try ClientRules(rules: rules, ident: ident)
+        return AccessPolicy(rules: rules, ident: ident, dependsOnAddress: parsed.dependsOnAddress)
+    }
+
+    /// Rules that allow what a cluster without rules allows.
+    public static let defaultRules = """
+        # No rules are set: every role with a password may log in from anywhere.
+        local  all  all       scram-sha-256
+        host   all  all  all  scram-sha-256
+
+        """
+
+    /// Rules or maps without secrets. Comments are left out too, since a rule that was commented out still
+    /// has its password. The lines keep their numbers.
+    public static func forEverybody(_ text: String) throws(AccessError) -> String {
+        try AccessLine.all(in: text).map { $0.forEverybody + String(repeating: "\n", count: $0.source.count) }
+            .joined()
+    }
+}

@@ -1,0 +1,125 @@
+/// A line of pg_hba.conf that is a rule. Postgres checks the options; this type knows whom the rule matches.
+struct HBARule {
+    enum Kind: String, CaseIterable {
+        case local, host, hostssl, hostnossl, hostgssenc, hostnogssenc
+
+        /// Whether it matches a TCP connection without GSSAPI encryption.
+        func matches(tls: Bool) -> Bool {
+            switch self {
+            case .local, .hostgssenc: false
+            case .host, .hostnogssenc: true
+            case .hostssl: tls
+            case .hostnossl: !tls
+            }
+        }
+    }
+
+    enum Address: Equatable {
+        case all, samehost, samenet
+        case network(IPNetwork)
+        case name(String)
+    }
+
+    let line: AccessLine
+    let kind: Kind
+    /// Nil for `local`.
+    let address: Address?
+    /// The method and its options.
+    private let tail: [[AccessWord]]
+
+    var databases: [AccessWord] { line.fields[1] }
+    var users: [AccessWord] { line.fields[2] }
+    var method: String { tail[0][0].value }
+    var options: [AccessWord] { Array(tail.dropFirst().joined()) }
+    var isReject: Bool { method == "reject" }
+
+    private static let methods = [
+        "trust", "reject", "scram-sha-256", "md5", "password", "gss", "sspi", "ident", "peer", "ldap",
+        "radius",
+        "cert", "pam", "bsd", "oauth",
+    ]
+
+    static func all(in text: String) throws(AccessError) -> [HBARule] {
+        var rules: [HBARule] = []
+        for line in try AccessLine.all(in: text) where !line.fields.isEmpty {
+            rules.append(try HBARule(line))
+        }
+        return rules
+    }
+
+    init(_ line: AccessLine) throws(AccessError) {
+        func wrong(_ reason: String) -> AccessError { AccessError(line: line.number, reason) }
+        guard line.fields[0].count == 1, let kind = Kind(rawValue: line.fields[0][0].value) else {
+            // The word is not quoted: it may be the rest of a password on a line of its own.
+            let kinds = Kind.allCases.map(\.rawValue).joined(separator: ", ")
+            throw wrong("invalid connection type: a rule begins with one of \(kinds)")
+        }
+        let form = "\(kind) DATABASE USER \(kind == .local ? "" : "ADDRESS ")METHOD [OPTIONS]"
+        guard line.fields.count >= (kind == .local ? 4 : 5) else {
+            throw wrong("a field is missing: the form is \(form)")
+        }
+        var rest = line.fields.dropFirst(3)
+        address = kind == .local ? nil : try Self.address(from: &rest, line: line.number)
+        guard let method = rest.first else { throw wrong("the method is missing: the form is \(form)") }
+        guard method.count == 1, Self.methods.contains(method[0].value) else {
+            throw wrong(
+                "invalid authentication method \"\(method.map(\.name).joined(separator: ","))\": the form is "
+                    + "\(form), with one of \(Self.methods.joined(separator: ", "))")
+        }
+        guard rest.dropFirst().joined().allSatisfy({ $0.setting != nil }) else {
+            throw wrong("an option is not NAME=VALUE: put a value with spaces or commas in double quotes")
+        }
+        (self.line, self.kind, tail) = (line, kind, Array(rest))
+    }
+
+    private static func address(
+        from rest: inout ArraySlice<[AccessWord]>, line: Int
+    ) throws(AccessError) -> Address {
+        let field = rest.removeFirst()
+        guard field.count == 1 else {
+            throw AccessError(line: line, "a rule has one address: write a line for each")
+        }
+        let word = field[0]
+        if word.isKeyword("all") { return .all }
+        if word.isKeyword("samehost") { return .samehost }
+        if word.isKeyword("samenet") { return .samenet }
+        let parts = word.value.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        let host = IPNetwork(address: String(parts[0]))
+        if parts.count == 2 {
+            guard let host, let length = Int(parts[1]), (0...host.length).contains(length) else {
+                throw AccessError(
+                    line: line, "invalid address \"\(word.name)\": write one such as 10.1.0.0/16 or fd00::/64"
+                )
+            }
+            return .network(IPNetwork(host.bytes, length: length))
+        }
+        guard let host else { return .name(word.name) }
+        guard let next = rest.popFirst(), next.count == 1, let mask = IPNetwork(address: next[0].value) else {
+            throw AccessError(line: line, "the address \(word.value) has no mask: write \(host)")
+        }
+        guard let network = IPNetwork(host.bytes, mask: mask.bytes) else {
+            throw AccessError(
+                line: line,
+                "the mask \(next[0].value) is not contiguous, or not of the address's family: write a line "
+                    + "for each network, such as 10.1.0.0/16")
+        }
+        return .network(network)
+    }
+
+    /// The addresses that it matches; none for `local` and for a host name.
+    func networks(_ own: OwnNetworks) -> [IPNetwork] {
+        switch address {
+        case .all: IPNetwork.everywhere
+        case .samehost: own.hosts
+        case .samenet: own.subnets
+        case .network(let network): [network]
+        case .name, nil: []
+        }
+    }
+
+    /// The rule on one line, with another address, and without its comment.
+    func text(from address: IPNetwork, rejecting: Bool = false) -> String {
+        let head = AccessLine.text(of: Array(line.fields[..<3]))
+        return "\(head)  \(address)  \(rejecting ? "reject" : AccessLine.text(of: tail))"
+    }
+}
