@@ -1,5 +1,6 @@
 import Platform
 import Supervision
+import Synchronization
 import TestSupport
 import Testing
 
@@ -230,7 +231,12 @@ import Testing
 
                 let unloadable = a.configuration(
                     with: try .checked(rules: good + "host all all all sspi", ident: ""))
-                try a.perform(.configure(unloadable))
+                let notes = Mutex("")
+                let context = a.context(Cancellation()) { message in
+                    if case .note(let text) = message { notes.withLock { $0 += text } }
+                }
+                #expect(context.outcome(of: .configure(unloadable)).reason == nil)
+                #expect(notes.withLock { $0 }.contains("no client may log in here"))
                 #expect(a.refusal(of: "bob", "b").contains("no pg_hba.conf entry"))
                 try a.perform(.stop(bound: .seconds(20)))
                 try a.arm()

@@ -27,6 +27,9 @@ extension Instance {
 
     /// The server's error at a login over TCP; "" when the role gets in.
     func refusal(of role: String, _ password: String, _ changes: [String: String] = [:]) -> String {
+        // Otherwise libpq looks for a certificate in the home directory of whoever started the test.
+        let none = directory.file("none")
+        let changes = changes.merging(["sslcert": none, "sslrootcert": none]) { own, _ in own }
         do { _ = try openRemote(role, password, changes) } catch { return "\(error)" }
         return ""
     }
@@ -45,9 +48,10 @@ extension Instance {
 
     /// The method that Postgres answers a startup packet from this loopback address with.
     func method(for user: String, _ database: String, from source: String) throws -> String {
+        let origin: SocketAddress = try #require(SocketAddress(host: source, port: 0))
         let socket = try Sockets.connect(
             to: .ipv4([127, 0, 0, 1], port: UInt16(postgres.port)),
-            from: try #require(SocketAddress(host: source, port: 0)))
+            from: origin)
         defer { close(socket) }
         func wait(for event: Int32) throws {
             var watched = pollfd(fd: socket, events: Int16(event), revents: 0)

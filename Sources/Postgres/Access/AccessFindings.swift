@@ -13,7 +13,7 @@ extension PostgresInstance {
             }
             let rules = try HBARule.all(in: generated)
             let matcher = try AccessMatcher(self, until: Deadline.after(budget))
-            findings += try tlsFindings(rules, matcher) + slotFindings(matcher)
+            findings += try hostsslFindings(rules, matcher) + slotFindings(matcher)
             // The roles are the same on all members.
             if try matcher.query("select pg_is_in_recovery()").value == "f" {
                 findings += try superuserFindings(rules, matcher)
@@ -24,7 +24,7 @@ extension PostgresInstance {
         return findings
     }
 
-    private func tlsFindings(_ rules: [HBARule], _ matcher: AccessMatcher) throws -> [Finding] {
+    private func hostsslFindings(_ rules: [HBARule], _ matcher: AccessMatcher) throws -> [Finding] {
         guard
             let line = rules.filter({ $0.kind == .hostssl }).compactMap({ ClientRules.origin(of: $0.line) })
                 .min(),

@@ -13,8 +13,9 @@ struct AccessRules {
     private static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
-    /// The time in which the proxy notices a changed file of classes.
-    private static let proxyDelay = Duration.milliseconds(300)
+    /// The proxy looks at the file of classes for each client. In this time it has connected for those that
+    /// came before a change.
+    private static let proxyDelay = Duration.milliseconds(100)
 
     static func hbaFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_hba.conf") }
     static func identFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_ident.conf") }
@@ -125,14 +126,18 @@ struct AccessRules {
         return true
     }
 
+    /// - Returns: whether Postgres must reload its files.
+    private func retireClasses() throws -> Bool {
+        if try writeClasses(), classes != nil { Deadline.pause(Self.proxyDelay) }
+        return try writeFiles(former: [])
+    }
+
     /// Ends a change once Postgres has loaded the files: the proxy gets the new classes, and the lines for
     /// the former ones go.
     static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
         let instance = context.instance
         if Files.exists(pendingMarker(instance)) || Files.exists(ClientClasses.file(instance)) {
-            let rules = try AccessRules(configuration, instance)
-            if try rules.writeClasses(), rules.classes != nil { Deadline.pause(proxyDelay) }
-            if try rules.writeFiles(former: []) {
+            if try AccessRules(configuration, instance).retireClasses() {
                 _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
                 // The postmaster has handled the signal before it accepts the second session after it.
                 _ = try context.openSession()

@@ -26,8 +26,6 @@ struct ClockReading: Codable {
 final class Doctor {
     /// The time for the queries to Postgres.
     private static let budget = Duration.seconds(3)
-    /// The time for the queries about the access rules, which may go beyond that.
-    private static let accessBudget = Duration.milliseconds(500)
     /// The time for the scan of the data directory.
     private static let fileBudget = Duration.milliseconds(1500)
     /// The time for all checks of one node. Its peers wait a second longer.
@@ -82,9 +80,9 @@ final class Doctor {
         guard configuration.nodeKind == .data, !members.isEmpty else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
         let begun = BootClock.now()
-        findings += configuration.postgresInstance.selfReport(within: budget)
-        findings += configuration.postgresInstance.accessFindings(within: accessBudget)
-        let left = budget - .nanoseconds(BootClock.now() - begun)
+        var left: Duration { budget - .nanoseconds(BootClock.now() - begun) }
+        findings += configuration.postgresInstance.accessFindings(within: budget / 2)
+        findings += configuration.postgresInstance.selfReport(within: left)
         findings += certificateFindings(configuration.postgresInstance, within: left)
         return findings + postgresPortFindings(members, but: configuration.nodeName)
     }
