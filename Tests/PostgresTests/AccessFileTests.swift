@@ -71,6 +71,7 @@ import Testing
         ("host all all all ldap ldapbindpasswd=********", "is hidden"),
         ("host all @none all md5", "none: the file can't be read"),
         ("host all @/dev/null all md5", "holds no name"),
+        ("@authcomment@", "placeholder of initdb's template"),
         ("include hba", "at most 10 deep"),
         ("include_dir none", "can't be read"),
         ("# " + String(repeating: "x", count: 32768), "at most 32768 bytes"),
@@ -86,7 +87,7 @@ import Testing
         #expect(refusal([0xFF, 0xFE] + rule.flatMap { [$0, 0] }).contains("UTF-16"))
         #expect(refusal(rule.flatMap { [0, $0] }).contains("UTF-16"))
         #expect(refusal(rule + [0x23, 0xE9]).hasPrefix("hba, line 2: the line is not UTF-8"))
-        #expect(refusal([]).contains("there is no rule"))
+        #expect(refusal([]).hasPrefix("hba: there is no rule"))
         for map in ["matriarch", "\"mem\"bers"] {
             #expect(refusal(rule, ident: "a b c\n\(map) eve repluser").hasPrefix("ident, line 2: the map m"))
         }

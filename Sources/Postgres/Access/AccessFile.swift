@@ -34,7 +34,10 @@ public struct AccessFile: Hashable, Codable, Sendable {
         "rules and maps may take at most \(AccessPolicy.mostBytes) bytes, with comments and includes"
 
     /// Reads with the caller's rights. Paths in a file are relative to that file.
-    public init(path: String) throws(AccessError) { try append(path, depth: 0, namedAt: nil) }
+    public init(path: String) throws(AccessError) {
+        origins = [Origin(start: 1, file: path, line: 1)]
+        try append(path, depth: 0, namedAt: nil)
+    }
 
     /// The error with the operator's file and line in place of the line of the text.
     public func locate(_ error: AccessError) -> AccessError {
@@ -96,6 +99,12 @@ public struct AccessFile: Hashable, Codable, Sendable {
                 continue
             }
             let path = Self.resolve(name, beside: place.file)
+            if name.dropFirst().contains("@"), !Files.exists(path) {
+                throw AccessError(
+                    file: place.file, line: place.line,
+                    "\(word.name) is a placeholder of initdb's template: take the pg_hba.conf of a data directory"
+                )
+            }
             let before = expanded.count
             for line in try lines(of: path, depth: depth + 1, namedAt: place) {
                 expanded += try expand(Array(line.fields.joined()), depth: depth + 1, at: (path, line.number))
