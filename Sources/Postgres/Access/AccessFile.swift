@@ -102,7 +102,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
             if name.dropFirst().contains("@"), !Files.exists(path) {
                 throw AccessError(
                     file: place.file, line: place.line,
-                    "\(word.name) is a placeholder of initdb's template: take the pg_hba.conf of a data directory"
+                    "\(word.name) is a placeholder of initdb's template: take a server's pg_hba.conf"
                 )
             }
             let before = expanded.count
