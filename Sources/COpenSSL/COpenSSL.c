@@ -28,13 +28,19 @@ static const unsigned char SESSION_CONTEXT[] = "matriarch";
 // OpenSSL gives an alert that came in the number of the alert plus this.
 #define RECEIVED_ALERT_BASE 1000
 
+typedef struct {
+    uint8_t text[PEER_TLS_MAX_IDENTITY_BYTES];
+    size_t bytes;
+} key_identity;
+
 struct peer_tls_context {
     SSL_CTX *ssl;
     BIO_METHOD *socket_method;
-    uint8_t identity[PEER_TLS_MAX_IDENTITY_BYTES];
-    size_t identity_bytes;
-    uint8_t key[PEER_TLS_KEY_BYTES];
-    int has_key;
+    key_identity identities[PEER_TLS_MAX_KEYS];
+    uint8_t keys[PEER_TLS_MAX_KEYS][PEER_TLS_KEY_BYTES];
+    int key_count;
+    key_identity retired[PEER_TLS_MAX_RETIRED];
+    int retired_count;
     int has_certificate;
 };
 
@@ -46,6 +52,8 @@ struct peer_tls_channel {
     int io_errno;
     int offered;        // listening side: an identity was offered, and we have a key ourselves
     int offered_ours;   // … and it was ours
+    int offered_retired;
+    int key;            // the place of the key that was offered
     int failure;
     char reason[160];
 };
@@ -110,11 +118,12 @@ static BIO_METHOD *make_socket_method(void) {
 // ── The key ──
 
 // A session object for one handshake. Not shared between connections: OpenSSL writes to it.
-static SSL_SESSION *session_of(const peer_tls_context *context, SSL *ssl) {
+static SSL_SESSION *session_of(const peer_tls_channel *channel, SSL *ssl) {
+    const uint8_t *key = channel->context->keys[channel->key];
     const SSL_CIPHER *suite = SSL_CIPHER_find(ssl, SUITE_ID);
     SSL_SESSION *session = SSL_SESSION_new();
     if (session == NULL) return NULL;
-    if (suite == NULL || !SSL_SESSION_set1_master_key(session, context->key, PEER_TLS_KEY_BYTES) ||
+    if (suite == NULL || !SSL_SESSION_set1_master_key(session, key, PEER_TLS_KEY_BYTES) ||
         !SSL_SESSION_set_cipher(session, suite) ||
         !SSL_SESSION_set_protocol_version(session, TLS1_3_VERSION) ||
         !SSL_SESSION_set1_id_context(session, SESSION_CONTEXT, sizeof SESSION_CONTEXT)) {
@@ -130,11 +139,18 @@ static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ident
     peer_tls_channel *channel = SSL_get_app_data(ssl);
     (void)digest;  // there is one suite, so one digest
     *session = NULL;
-    if (!channel->context->has_key) return 1;
-    *session = session_of(channel->context, ssl);
-    *identity = channel->context->identity;
-    *identity_bytes = channel->context->identity_bytes;
+    if (channel->context->key_count == 0) return 1;
+    *session = session_of(channel, ssl);
+    *identity = channel->context->identities[0].text;
+    *identity_bytes = channel->context->identities[0].bytes;
     return *session != NULL;
+}
+
+// -1 when the identity is not in the list.
+static int place_of(const unsigned char *identity, size_t bytes, const key_identity *list, int count) {
+    for (int place = 0; place < count; place++)
+        if (bytes == list[place].bytes && CRYPTO_memcmp(identity, list[place].text, bytes) == 0) return place;
+    return -1;
 }
 
 // Listening side: which key an offered identity means. An unknown one is no error yet: the handshake goes
@@ -143,14 +159,35 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t identity_byt
     peer_tls_channel *channel = SSL_get_app_data(ssl);
     const peer_tls_context *context = channel->context;
     *session = NULL;
-    if (!context->has_key) return 1;
+    if (context->key_count == 0) return 1;
     channel->offered = 1;
-    if (identity_bytes != context->identity_bytes ||
-        CRYPTO_memcmp(identity, context->identity, identity_bytes) != 0)
-        return 1;
+    int place = place_of(identity, identity_bytes, context->identities, context->key_count);
+    if (place < 0) return 1;
     channel->offered_ours = 1;
-    *session = session_of(context, ssl);
+    channel->key = place;
+    *session = session_of(channel, ssl);
     return *session != NULL;
+}
+
+// Listening side: without a common key only an alert can tell a dialler that its key is retired, and only
+// this callback can choose the alert. The extension begins with the length of its list and of the first
+// identity, two bytes each (RFC 8446, 4.2.11).
+static int refuse_retired_key(SSL *ssl, int *alert, void *argument) {
+    peer_tls_channel *channel = SSL_get_app_data(ssl);
+    const peer_tls_context *context = channel->context;
+    const unsigned char *offer;
+    size_t offer_bytes;
+    (void)argument;
+    if (context->has_certificate || !SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk, &offer, &offer_bytes) ||
+        offer_bytes < 4)
+        return SSL_CLIENT_HELLO_SUCCESS;
+    size_t bytes = (size_t)offer[2] << 8 | offer[3];
+    if (bytes > offer_bytes - 4 || place_of(offer + 4, bytes, context->identities, context->key_count) >= 0 ||
+        place_of(offer + 4, bytes, context->retired, context->retired_count) < 0)
+        return SSL_CLIENT_HELLO_SUCCESS;
+    channel->offered_retired = 1;
+    *alert = SSL_AD_ACCESS_DENIED;
+    return SSL_CLIENT_HELLO_ERROR;
 }
 
 // ── Certificates ──
@@ -280,6 +317,7 @@ static int configure(SSL_CTX *ssl) {
     SSL_CTX_set_cert_verify_callback(ssl, refuse_certificate, NULL);
     SSL_CTX_set_psk_use_session_callback(ssl, offer_key);
     SSL_CTX_set_psk_find_session_callback(ssl, find_key);
+    SSL_CTX_set_client_hello_cb(ssl, refuse_retired_key, NULL);
     return SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION) &&
            SSL_CTX_set_max_proto_version(ssl, TLS1_3_VERSION) && SSL_CTX_set_ciphersuites(ssl, SUITE_NAME) &&
            SSL_CTX_set1_groups_list(ssl, "X25519") && SSL_CTX_set_num_tickets(ssl, 0) &&
@@ -311,13 +349,21 @@ peer_tls_context *peer_tls_context_new(char *reason, size_t reason_bytes) {
     return context;
 }
 
+static void set_identity(key_identity *identity, const uint8_t *text, size_t bytes) {
+    identity->bytes = bytes > PEER_TLS_MAX_IDENTITY_BYTES ? PEER_TLS_MAX_IDENTITY_BYTES : bytes;
+    memcpy(identity->text, text, identity->bytes);
+}
+
 void peer_tls_use_key(peer_tls_context *context, const uint8_t *identity, size_t identity_bytes,
                       const uint8_t *key) {
-    if (identity_bytes > PEER_TLS_MAX_IDENTITY_BYTES) identity_bytes = PEER_TLS_MAX_IDENTITY_BYTES;
-    memcpy(context->identity, identity, identity_bytes);
-    context->identity_bytes = identity_bytes;
-    memcpy(context->key, key, PEER_TLS_KEY_BYTES);
-    context->has_key = 1;
+    if (context->key_count == PEER_TLS_MAX_KEYS) return;
+    set_identity(&context->identities[context->key_count], identity, identity_bytes);
+    memcpy(context->keys[context->key_count++], key, PEER_TLS_KEY_BYTES);
+}
+
+void peer_tls_retire_key(peer_tls_context *context, const uint8_t *identity, size_t identity_bytes) {
+    if (context->retired_count == PEER_TLS_MAX_RETIRED) return;
+    set_identity(&context->retired[context->retired_count++], identity, identity_bytes);
 }
 
 int peer_tls_use_certificate(peer_tls_context *context, peer_tls_text certificate, peer_tls_text key,
@@ -418,7 +464,12 @@ static int protocol_failed(peer_tls_channel *channel) {
         ERR_clear_error();
         return PEER_TLS_CLOSED;
     }
-    if (number >= RECEIVED_ALERT_BASE)
+    if (channel->offered_retired)
+        failure = PEER_TLS_RETIRED_SECRET;
+    else if (number == RECEIVED_ALERT_BASE + SSL_AD_ACCESS_DENIED && !SSL_is_server(channel->ssl) &&
+             channel->context->key_count > 0)
+        failure = PEER_TLS_RETIRED_OURS;
+    else if (number >= RECEIVED_ALERT_BASE)
         failure = refuses_proof(number - RECEIVED_ALERT_BASE) ? PEER_TLS_REFUSED_US : PEER_TLS_NOT_TLS;
     else if (number == SSL_R_CERTIFICATE_VERIFY_FAILED && channel->context->has_certificate) {
         failure = PEER_TLS_OTHER_CERTIFICATE;
@@ -471,6 +522,10 @@ int peer_tls_handshake(peer_tls_channel *channel) {
 int peer_tls_may_be(const peer_tls_channel *channel, const char *name) {
     X509 *certificate = verified_certificate(channel);
     return certificate ? has_name(certificate, name) : SSL_session_reused(channel->ssl);
+}
+
+int peer_tls_key_used(const peer_tls_channel *channel) {
+    return SSL_session_reused(channel->ssl) ? channel->key : -1;
 }
 
 static int fingerprint(const X509 *certificate, uint8_t *out) {

@@ -16,6 +16,11 @@ final class Dialer {
     var expected: String?
     var standing = Standing.active
     var link: Link?
+    /// The attempt to replace `link`, whose secret is outdated, and the timer for the next one.
+    var successor: Link?
+    var successorTimer: TimerID?
+    /// The attempt under way offers the former secret.
+    var offersFormer = false
     var addresses: [SocketAddress] = []
     var timer: TimerID?
     /// When the last attempt began, and where to.

@@ -2,6 +2,10 @@
 public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
     /// It offered a secret that is not ours.
     case otherSecret
+    /// It offered a secret that a rotation has replaced. This node has the present one in that file.
+    case retiredSecret(file: String, node: String)
+    /// It says that a rotation has replaced the secret that we offered.
+    case ownSecretRetired
     /// It does not accept the secret or the certificate that we offered; OpenSSL's words for it.
     case proofRefused(String)
     /// It speaks TLS, but offers no shared secret.
@@ -43,6 +47,8 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
         case .otherCertificate: 12
         case .namesAnother: 13
         case .revoked: 14
+        case .retiredSecret: 15
+        case .ownSecretRetired: 16
         }
     }
 
@@ -50,6 +56,12 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
         switch self {
         case .otherSecret:
             "its cluster secret is not ours; copy the secret file of this cluster to it if it belongs here"
+        case .retiredSecret(let file, let node):
+            "its cluster secret was rotated and is no longer valid; if it belongs here, copy \(file) from "
+                + "\(node) to its cluster_secret_file and restart its matriarchd"
+        case .ownSecretRetired:
+            "it says that our cluster secret was rotated; copy its cluster_secret_file to this node and "
+                + "restart matriarchd (if that file is the old one, its log names the right one)"
         case .proofRefused(let why):
             "it does not accept our proof (\(why)); both nodes need the same cluster secret, or "
                 + "certificates of one authority"
@@ -148,8 +160,11 @@ enum Farewell {
         case .tooManyLinks(let limit): "I have \(limit) incoming links already"
         case .malformed(let what): "you sent \(what)"
         case .namesAnother(let name): "you say that you are '\(name)', and your certificate names another"
-        case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .revoked,
-            .refusedByPeer:
+        case .retiredSecret(let file, let node):
+            "your cluster secret was rotated and is no longer valid; copy \(file) from \(node) to your "
+                + "cluster_secret_file and restart matriarchd"
+        case .otherSecret, .ownSecretRetired, .proofRefused, .noSecret, .noCertificate, .otherCertificate,
+            .revoked, .refusedByPeer:
             "\(reason)"
         }
     }

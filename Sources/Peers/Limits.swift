@@ -18,6 +18,8 @@ public struct PeerLimits: Equatable, Sendable {
     public var longestRetry: Duration = .milliseconds(500)
     /// How soon one is tried again that was refused: waiting changes little there, and both sides log it.
     public var refusedRetry: Duration = .seconds(5)
+    /// How long a member's link outlives the secret that it was made with, so that its successor opens first.
+    public var replacement: Duration = .seconds(3)
     /// How often the addresses of a host name are looked up again: a group's always, a single peer's while it
     /// cannot be reached.
     public var lookup: Duration = .seconds(5)

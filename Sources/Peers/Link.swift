@@ -26,6 +26,8 @@ protocol LinkOwner: AnyObject {
     /// Judges the hello of the other side.
     func judge(_ hello: Hello, on link: Link) -> Verdict
     func isRevoked(_ peer: PeerIdentity) -> Bool
+    /// The refusal for a peer whose secret a rotation has replaced.
+    var refusalOfRetiredSecret: RefusalReason { get }
     func opened(_ link: Link, _ peer: PeerIdentity)
     func received(_ payload: [UInt8], on link: Link, from peer: PeerIdentity)
     /// Called once, just before the socket is closed.
@@ -59,6 +61,8 @@ final class Link {
     let direction: Via
     /// Where the other end is, for the log.
     let remote: String
+    /// The secret that an outgoing link offers.
+    let offeredSecret: ClusterSecret?
     private(set) var phase: Phase
     private(set) var wantsWrite: Bool
 
@@ -87,6 +91,7 @@ final class Link {
         self.socket = socket
         self.direction = direction
         self.remote = remote
+        offeredSecret = tls.secrets.first
         self.channel = channel
         self.local = local
         self.limits = limits
@@ -97,6 +102,8 @@ final class Link {
     }
 
     var peer: PeerIdentity? { if case .open(let peer) = phase { peer } else { nil } }
+    /// The secret by which both ends have proven themselves; nil before that, and with certificates.
+    var secret: ClusterSecret? { isTalking ? channel.secret : nil }
     var queuedFrames: Int { queue.count }
     var droppedFrames: UInt64 { queue.dropped }
 
@@ -271,6 +278,8 @@ final class Link {
         switch failure.kind {
         case .socket(let code): end(.lost(SystemError(call: "link", code: code).reason))
         case .otherSecret: end(.refused(.otherSecret))
+        case .retiredSecret: end(.refused(owner.refusalOfRetiredSecret))
+        case .retiredOurs: end(.refused(.ownSecretRetired))
         case .noSecret: end(.refused(.noSecret))
         case .noCertificate: end(.refused(.noCertificate))
         case .otherCertificate: end(.refused(.otherCertificate(failure.reason)))

@@ -38,6 +38,7 @@ extension PeerNetwork {
     }
 
     private func drop(_ dialer: Dialer) {
+        abandonSuccessor(of: dialer)
         dialers[dialer.endpoint] = nil
         cancelTimer(of: dialer)
         dialer.link?.end(.dropped)
@@ -104,17 +105,23 @@ extension PeerNetwork {
     // MARK: Attempts
 
     /// One attempt now, unless there is a link, one under way, or no sense in it.
-    func dial(_ dialer: Dialer) {
+    ///
+    /// - Parameter former: the address at which the present secret was just refused, to offer the former one.
+    func dial(_ dialer: Dialer, withFormerAt former: SocketAddress? = nil) {
         guard !isClosed, dialers[dialer.endpoint] === dialer else { return }
         guard dialer.link == nil, dialer.standing == .active else { return }
         cancelTimer(of: dialer)
         lookUpIfStale(dialer)
-        guard let address = dialer.takeAddress() else { return retry(dialer, after: limits.longestRetry) }
+        guard let address = former ?? dialer.takeAddress() else {
+            return retry(dialer, after: limits.longestRetry)
+        }
+        dialer.offersFormer = former != nil
         dialer.lastAttempt = BootClock.now()
         do {
             let socket = try Sockets.connect(to: address)
             let link = begin(
-                socket, direction: .outgoing(dialer.endpoint), remote: "\(address)", isConnected: false)
+                socket, direction: .outgoing(dialer.endpoint), remote: "\(address)", isConnected: false,
+                context: former == nil ? nil : formerTLS)
             guard let link else { return retryLater(dialer) }
             dialer.link = link
             dialer.dialled = address

@@ -5,12 +5,14 @@ import Platform
 extension PeerNetwork {
     /// Takes over a socket: sets it up, makes a link of it and watches it. nil (and the socket closed) when
     /// that cannot be done.
-    func begin(_ socket: Int32, direction: Via, remote: String, isConnected: Bool = true) -> Link? {
+    func begin(
+        _ socket: Int32, direction: Via, remote: String, isConnected: Bool = true, context: TLSContext? = nil
+    ) -> Link? {
         // A connection that is gone already has no options; anything else shows at its first use.
         try? LinkSocket.prepare(socket, limits)
         let link = Link(
-            socket: socket, direction: direction, remote: remote, isConnected: isConnected, tls: tls,
-            local: local, limits: limits, owner: self)
+            socket: socket, direction: direction, remote: remote, isConnected: isConnected,
+            tls: context ?? tls, local: local, limits: limits, owner: self)
         guard let link else {
             Log.error("peers: no memory for a link", [("address", remote)])
             return nil
@@ -59,6 +61,12 @@ extension PeerNetwork {
 
 extension PeerNetwork: LinkOwner {
     func judge(_ hello: Hello, on link: Link) -> Verdict {
+        let verdict = judgeNames(hello, on: link)
+        guard case .welcome(let peer) = verdict, !isSecretValid(of: link, for: peer) else { return verdict }
+        return .refused(refusalOfRetiredSecret)
+    }
+
+    private func judgeNames(_ hello: Hello, on link: Link) -> Verdict {
         guard case .outgoing(let endpoint) = link.direction else {
             let verdict = hello.judged(by: local, expecting: nil)
             if case .welcome = verdict, guests.count >= limits.guests {
@@ -79,7 +87,9 @@ extension PeerNetwork: LinkOwner {
         case .incoming(let connection): openedByPeer(link, peer, connection)
         case .outgoing(let endpoint):
             guard let dialer = dialers[endpoint] else { return link.end(.dropped) }
+            if dialer.successor === link { return promote(link, to: peer, of: dialer) }
             openedByUs(link, peer, dialer)
+            replaceIfOutdated(dialer)
         }
     }
 
@@ -97,6 +107,7 @@ extension PeerNetwork: LinkOwner {
     func ended(_ link: Link, wasOpenTo peer: PeerIdentity?, _ end: LinkEnd) {
         clearDeadline(of: link)
         droppedByEnded += link.droppedFrames
+        if isEndPartOfRotation(link, end) { return }
         if case .refused(let reason) = end { tellRefusal(reason, at: link.remote) }
         switch link.direction {
         case .incoming(let connection): endedIncoming(link, connection, peer)
@@ -142,6 +153,7 @@ extension PeerNetwork: LinkOwner {
     private func endedOutgoing(_ link: Link, _ endpoint: Endpoint, _ peer: PeerIdentity?, _ end: LinkEnd) {
         if let dialer = dialers[endpoint], dialer.link === link {
             dialer.link = nil
+            abandonSuccessor(of: dialer)
             let lived = dialer.openedAt.map { BootClock.now() - $0 } ?? 0
             if lived >= limits.longestRetry.nanoseconds { dialer.forgetFailures() }
             dialer.openedAt = nil
@@ -153,7 +165,7 @@ extension PeerNetwork: LinkOwner {
             case .oneself: dialer.standing = .oneself
             case .refused(let reason):
                 dialer.trouble = .refused(reason)
-                retry(dialer, after: limits.refusedRetry)
+                retry(dialer, after: waitAfterRefusal(of: link, dialer))
             case .lost, .dropped: retryLater(dialer)
             }
         }

@@ -30,7 +30,15 @@ public final class PeerNetwork {
     let loop: EventLoop
     let local: LocalIdentity
     private(set) var tls: TLSContext
+    /// For dialling with the former secret; nil while that is valid for nobody.
+    private(set) var formerTLS: TLSContext?
     private var proof: Proof
+    /// Nil until `use` is called.
+    private(set) var ring: SecretRing?
+    /// Outgoing links that have a successor, and only wait for the answers that are on their way.
+    var replaced: [Link] = []
+    /// When the links end whose secret is no longer valid for their peer.
+    var expiries: [ObjectIdentifier: TimerID] = [:]
     let resolver: Resolver
     let listenOn: Endpoint
     /// One for all links: a read is taken apart before the next one.
@@ -81,14 +89,45 @@ public final class PeerNetwork {
     /// From now on links are begun with another proof. Those that are open go on, unless other authorities
     /// or another key count now: then both ends have to prove themselves again.
     public func renew(_ proof: Proof) throws {
-        tls = try TLSContext(proof: proof)
         let former = self.proof.certificate
-        self.proof = proof
+        try prove(by: proof, ring)
         guard let now = proof.certificate else { return }
         if let former, !now.hasOtherAuthorities(than: former), now.keyFingerprint == former.keyFingerprint {
             return
         }
-        for link in dialers.values.compactMap(\.link) + guests.values { link.end(.dropped) }
+        for link in links { link.end(.dropped) }
+    }
+
+    /// From now on the ring's secrets take the place of the proof's (peers: Rotation of the secret).
+    public func use(_ next: SecretRing) throws {
+        guard !isClosed, next != ring else { return }
+        let isOtherSecret = next.current != ring?.current || next.former != ring?.former
+        if isOtherSecret || next.retired != ring?.retired { try prove(by: proof, next) }
+        ring = next
+        for link in links { review(link) }
+        for dialer in dialers.values {
+            replaceIfOutdated(dialer)
+            if isOtherSecret, dialer.link == nil { dialSoon(dialer) }
+        }
+    }
+
+    private func prove(by proof: Proof, _ ring: SecretRing?) throws {
+        var used = proof
+        if let ring {
+            used.secret = ring.current
+            // Whoever has a replaced secret could issue a certificate of the authority that follows from it.
+            if case .secret(let origin)? = proof.certificate?.source, origin != ring.current {
+                used.certificate = nil
+            }
+        }
+        let former = try ring?.former.map { try TLSContext(proof: Proof(secret: $0)) }
+        tls = try TLSContext(proof: used, former: ring?.former, retired: ring?.retired ?? [])
+        (formerTLS, self.proof) = (former, proof)
+    }
+
+    /// All links but those of strangers.
+    private var links: [Link] {
+        dialers.values.flatMap { [$0.successor, $0.link].compactMap { $0 } } + guests.values + replaced
     }
 
     /// Begins to listen.
@@ -151,7 +190,7 @@ public final class PeerNetwork {
 
     /// What the links have come to, for metrics.
     public var counts: PeerCounts {
-        let links = dialers.values.compactMap(\.link) + guests.values
+        let links = links
         return PeerCounts(
             outgoing: dialers.values.count { $0.link?.peer != nil }, incoming: guests.count,
             strangers: strangers.count, queuedFrames: links.reduce(0) { $0 + $1.queuedFrames },
@@ -164,8 +203,7 @@ public final class PeerNetwork {
         isClosed = true
         delegate = nil
         stopListening()
-        let links = dialers.values.compactMap(\.link) + guests.values + strangers.map(\.link)
-        for link in links { link.end(.dropped) }
+        for link in links + strangers.map(\.link) { link.end(.dropped) }
         for dialer in dialers.values { cancelTimer(of: dialer) }
         for group in groups.values { cancelTimer(of: group) }
         dialers = [:]

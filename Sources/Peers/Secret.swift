@@ -15,7 +15,7 @@ public struct ClusterSecret: Equatable, Sendable {
 
     /// Names the secret without giving it away. It travels in clear text, so that a listener can tell another
     /// secret from no secret.
-    let keyIdentity: String
+    public let keyIdentity: String
 
     /// The first letters of `keyIdentity`: enough to see by eye whether two nodes hold one secret.
     public var fingerprint: String { String(keyIdentity.prefix(8)) }
@@ -24,6 +24,21 @@ public struct ClusterSecret: Equatable, Sendable {
         self.bytes = bytes
         keyIdentity = bytes.derived(for: "matriarch key identity 1", count: 16).hexadecimal
     }
+
+    /// Returns nil unless the text has the digits of a secret and nothing else.
+    public init?(hexadecimal text: String) {
+        let digits = text.utf8.compactMap { Self.hexValue($0) }
+        guard digits.count == text.utf8.count, digits.count == Self.byteCount * 2 else { return nil }
+        self.init(bytes: stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] })
+    }
+
+    public static func random() -> ClusterSecret { ClusterSecret(bytes: SecureRandom.bytes(byteCount)) }
+
+    /// The secret itself, as the cluster's document holds it.
+    public var hexadecimal: String { bytes.hexadecimal }
+
+    /// The content of its file.
+    public var fileContent: [UInt8] { Array("\(Self.header)\n\(hexadecimal)\n".utf8) }
 
     /// Reads a secret from its file.
     ///
@@ -44,15 +59,15 @@ public struct ClusterSecret: Equatable, Sendable {
         } catch {
             throw SecretError(path: path, problem: .unreadable("\(error)"))
         }
-        return ClusterSecret(bytes: try parse(text, path))
+        return try parse(text, path)
     }
 
     /// Draws a new secret and writes it to a file that must not exist yet; its directory is made if need be.
     /// The file is on the disk on return.
     @discardableResult
     public static func create(_ path: String) throws(SecretError) -> ClusterSecret {
-        let secret = ClusterSecret(bytes: SecureRandom.bytes(byteCount))
-        let content = Array("\(header)\n\(secret.bytes.hexadecimal)\n".utf8)
+        let secret = random()
+        let content = secret.fileContent
         do {
             let directory = Files.directory(of: path)
             if !Files.exists(directory) { try Files.makeDirectory(directory, mode: 0o755) }
@@ -117,7 +132,7 @@ public struct ClusterSecret: Equatable, Sendable {
         return String(decoding: buffer[..<filled], as: UTF8.self)
     }
 
-    private static func parse(_ text: String, _ path: String) throws(SecretError) -> [UInt8] {
+    private static func parse(_ text: String, _ path: String) throws(SecretError) -> ClusterSecret {
         let lines = text.split(whereSeparator: \.isNewline)
         guard let first = lines.first, first.hasPrefix(headerStart) else {
             throw SecretError(path: path, problem: .noHeader)
@@ -125,11 +140,10 @@ public struct ClusterSecret: Equatable, Sendable {
         guard first.dropFirst(headerStart.count).hasPrefix("1.") else {
             throw SecretError(path: path, problem: .version(String(first)))
         }
-        let digits = lines.dropFirst().joined().utf8.compactMap { hexValue($0) }
-        let given = lines.dropFirst().joined().utf8.count
-        guard digits.count == given else { throw SecretError(path: path, problem: .notHexadecimal) }
-        guard given == byteCount * 2 else { throw SecretError(path: path, problem: .length(given)) }
-        return stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
+        let digits: String = lines.dropFirst().joined()
+        if let secret = ClusterSecret(hexadecimal: digits) { return secret }
+        let isHexadecimal = digits.utf8.allSatisfy { hexValue($0) != nil }
+        throw SecretError(path: path, problem: isHexadecimal ? .length(digits.utf8.count) : .notHexadecimal)
     }
 
     private static func hexValue(_ character: UInt8) -> UInt8? {

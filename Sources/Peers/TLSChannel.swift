@@ -26,6 +26,10 @@ final class TLSChannel {
             /// Sound TLS, but the other side offers no shared secret at all.
             case noSecret
             case otherSecret
+            /// The other side offers a secret that a rotation has replaced.
+            case retiredSecret
+            /// The other side says that of ours.
+            case retiredOurs
             /// Neither our secret nor a certificate.
             case noCertificate
             /// One that is not good enough; the reason says why.
@@ -63,6 +67,12 @@ final class TLSChannel {
     /// Of the other side's certificate; nil when it proved itself by the secret.
     var keyFingerprint: String? { fingerprint { peer_tls_peer_fingerprint(pointer, $0) } }
 
+    /// The secret that the finished handshake used; nil when it used certificates.
+    var secret: ClusterSecret? {
+        let place = Int(peer_tls_key_used(pointer))
+        return context.secrets.indices.contains(place) ? context.secrets[place] : nil
+    }
+
     func read(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
         transfer(peer_tls_read(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
     }
@@ -97,6 +107,8 @@ final class TLSChannel {
         switch UInt32(bitPattern: peer_tls_failure(pointer)) {
         case PEER_TLS_NO_SECRET.rawValue: .noSecret
         case PEER_TLS_OTHER_SECRET.rawValue: .otherSecret
+        case PEER_TLS_RETIRED_SECRET.rawValue: .retiredSecret
+        case PEER_TLS_RETIRED_OURS.rawValue: .retiredOurs
         case PEER_TLS_REFUSED_US.rawValue: .refusedUs
         case PEER_TLS_NO_CERTIFICATE.rawValue: .noCertificate
         case PEER_TLS_OTHER_CERTIFICATE.rawValue: .otherCertificate

@@ -5,15 +5,22 @@ final class TLSContext {
     let pointer: OpaquePointer
     /// When the first certificate of our chain ends, in seconds since 1970; nil without one.
     private(set) var end: Int64?
+    /// The secrets that a listener accepts. A dialler offers the first.
+    let secrets: [ClusterSecret]
 
+    /// - Parameters:
+    ///   - former: a second secret that a listener accepts.
+    ///   - retired: the key identities of secrets that a rotation has replaced.
     /// - Throws: `CertificateError` when peers would not accept the certificate, else `TLSError`.
-    init(proof: Proof) throws {
+    init(proof: Proof, former: ClusterSecret? = nil, retired: [String] = []) throws {
         var reason = [CChar](repeating: 0, count: 160)
         guard let made = peer_tls_context_new(&reason, reason.count) else {
             throw TLSError(reason: text(of: reason))
         }
         pointer = made
-        if let secret = proof.secret {
+        secrets = [proof.secret, former].compactMap { $0 }
+        for identity in retired { peer_tls_retire_key(made, Array(identity.utf8), identity.utf8.count) }
+        for secret in secrets {
             let identity = Array(secret.keyIdentity.utf8)
             secret.withTLSKey { peer_tls_use_key(made, identity, identity.count, $0.baseAddress) }
         }

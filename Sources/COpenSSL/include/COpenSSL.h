@@ -11,6 +11,8 @@
 #define PEER_TLS_KEY_BYTES 32
 #define PEER_TLS_FINGERPRINT_BYTES 32
 #define PEER_TLS_MAX_IDENTITY_BYTES 128
+#define PEER_TLS_MAX_KEYS 2
+#define PEER_TLS_MAX_RETIRED 64
 // How long a certificate is still accepted after its end, and before its beginning.
 #define PEER_TLS_GRACE_SECONDS (7 * 24 * 3600)
 
@@ -35,6 +37,8 @@ enum peer_tls_failure {
     PEER_TLS_REFUSED_US = 4,    // the other side sent an alert: it does not accept our proof
     PEER_TLS_NO_CERTIFICATE = 5,     // neither our secret nor a certificate
     PEER_TLS_OTHER_CERTIFICATE = 6,  // a certificate that is not good enough: peer_tls_reason
+    PEER_TLS_RETIRED_SECRET = 7,     // a shared secret that is no longer ours
+    PEER_TLS_RETIRED_OURS = 8,       // the other side says that of our secret, without any proof
 };
 
 // Why files don't make a proof.
@@ -55,9 +59,12 @@ typedef struct { const void *start; size_t bytes; } peer_tls_text;
 peer_tls_context *peer_tls_context_new(char *reason, size_t reason_bytes);
 
 // Both sides prove that they hold `key`. `identity` names it in clear text on the wire, so it must not give
-// it away.
+// it away. A dialler offers the first key; a listener accepts each of the first PEER_TLS_MAX_KEYS.
 void peer_tls_use_key(peer_tls_context *context, const uint8_t *identity, size_t identity_bytes,
                       const uint8_t *key);
+
+// A listener without a certificate answers this identity with an alert of its own, unless it has its key.
+void peer_tls_retire_key(peer_tls_context *context, const uint8_t *identity, size_t identity_bytes);
 
 // Both sides prove themselves by certificates: texts of PEM form, judged as a peer would judge them. With a
 // key besides, either will do. `end` is when the first in the chain ends, in seconds since 1970. Returns a
@@ -78,6 +85,9 @@ int peer_tls_handshake(peer_tls_channel *channel);
 // Whether the other side may bear this name: its certificate says so, or it holds the key, which names
 // nobody.
 int peer_tls_may_be(const peer_tls_channel *channel, const char *name);
+
+// Which of the context's keys the handshake used, counted from 0; -1 when it used certificates.
+int peer_tls_key_used(const peer_tls_channel *channel);
 
 // SHA-256 of the public key in our certificate, and in the other side's. 0 when there is none.
 int peer_tls_own_fingerprint(const peer_tls_context *context, uint8_t *out);

@@ -8,7 +8,7 @@ extension OperationContext {
         let result: PostgresOutcome.Result
         var slots: SlotReport?
         do {
-            result = try perform(order, &slots)
+            result = try perform(SourcePassword(instance: instance).settled(in: order), &slots)
         } catch let error as Impossible {
             result = .impossible(error.description)
         } catch {

@@ -12,10 +12,25 @@ struct MemberChangeCommand {
     init(_ conversation: Conversation) { self.conversation = conversation }
 
     func remove() -> ExitCode {
-        preliminaries()
-            ?? ChangeCommand(conversation).run(closing: "\(name) is removed") { report in
-                !report.members.isEmpty && !report.members.contains { $0.name == name }
-            }
+        if let code = preliminaries() { return code }
+        let code = ChangeCommand(conversation).run(closing: "\(name) is removed") { report in
+            !report.members.isEmpty && !report.members.contains { $0.name == name }
+        }
+        if code == .done { knowledge.forEach(conversation.tell) }
+        return code
+    }
+
+    /// What a removed machine still knows, and the commands that end that.
+    private var knowledge: [String] {
+        [
+            "That machine keeps its copy of the data, the cluster secret, the key of the agents' certificate",
+            "authority, both passwords and any secret in the access rules. Unless you trust it or erase it,",
+            "run on a member after the removal:",
+            "  matriarch secret rotate",
+            "  matriarch password rotate replication",
+            "  matriarch password rotate operator",
+            "and change the secrets in the access rules (`matriarch access show`) where they are issued",
+        ]
     }
 
     func promoteVoter() -> ExitCode {
@@ -61,6 +76,7 @@ struct MemberChangeCommand {
         if invocation.wantsJSON { StandardOutput.say(jsonOf: plan) }
         conversation.tell("Would \(invocation.entry.id == .memberRemove ? "remove" : "demote") \(name):")
         for line in plan.lines { conversation.tell("  \(line)") }
+        if invocation.entry.id == .memberRemove { knowledge.forEach(conversation.tell) }
         conversation.tell("Nothing was changed")
         return .done
     }

@@ -1,9 +1,99 @@
 import Config
 import Control
+import Glibc
+import Peers
+import Platform
+import Supervision
 
+/// `matriarch secret rotate` and `matriarch password rotate`.
 struct RotateCommand {
     let conversation: Conversation
     let configuration: Configuration
 
-    func run() -> ExitCode { .refused }
+    /// More than any password with its line ends, so that a long one is refused in its own words.
+    private static let fileLimit = 64 << 10
+    /// How long standbys get to replay a replication password that is in force, in nanoseconds. A delayed
+    /// standby, or one that is being cloned, takes as long as it likes.
+    private static let replayTime: Int64 = 5_000_000_000
+
+    private var invocation: Invocation { conversation.invocation }
+
+    func run() -> ExitCode {
+        do {
+            let story = invocation.entry.id == .secretRotate ? try rotateSecret() : try rotatePassword()
+            if invocation.wantsJSON { StandardOutput.say(jsonOf: story) }
+            story.lines.forEach(conversation.tell)
+            return .done
+        } catch {
+            if let reason = error.reason { Transcript.complain("matriarch: \(reason)\n") }
+            return error.code
+        }
+    }
+
+    private func rotateSecret() throws(Rotation.Failure) -> RotationStory {
+        let rotation = Rotation(conversation: conversation, subject: [:])
+        let before = try rotation.progress()
+        if invocation.has("dry-run") {
+            let status = try rotation.status()
+            if let missing = status.security?.withFormerSecret, let first = missing.first {
+                throw Rotation.Failure(
+                    .tryAgain,
+                    "the last rotation has not reached \(missing.joined(separator: ", ")): bring the missing "
+                        + "members back, or remove those that are gone for good "
+                        + "(`matriarch member remove \(first)`)")
+            }
+            return .planOfSecret(before, status)
+        }
+        let new = ["key": SecureRandom.key(), "secret": ClusterSecret.random().hexadecimal]
+        let (status, progress) = try rotation.carryOut(new) { status, security in
+            let waiting = status.reachable(among: security.withFormerSecret)
+            return waiting.isEmpty
+                ? nil : "the new keys are not in force on \(waiting.joined(separator: ", "))"
+        }
+        return .secret(progress, status)
+    }
+
+    private func rotatePassword() throws(Rotation.Failure) -> RotationStory {
+        let word = invocation["role"] ?? ""
+        guard let role = RotatedRole(rawValue: word) else {
+            throw Rotation.Failure(.usage, RotatedRole.objection(to: word))
+        }
+        let rotation = Rotation(conversation: conversation, subject: ["role": word])
+        let before = try rotation.progress()
+        let password = try givenPassword() ?? SecureRandom.password()
+        if invocation.has("dry-run") { return .planOfPassword(role, before, try rotation.status()) }
+        var inForceSince: Int64?
+        let (status, progress) = try rotation.carryOut(["password": password]) { status, security in
+            guard let primary = status.primary, status.writable else { return "no primary is open" }
+            let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
+            guard waiting.isEmpty else { return "it is not in force on \(waiting.joined(separator: ", "))" }
+            guard role == .replication, security.isPasswordSpreading, status.away.isEmpty else { return nil }
+            let since = inForceSince ?? BootClock.now()
+            inForceSince = since
+            return BootClock.now() - since < Self.replayTime ? "a standby has not replayed it" : nil
+        }
+        return .password(role, progress, status)
+    }
+
+    private func givenPassword() throws(Rotation.Failure) -> String? {
+        guard let path = invocation["password-file"] else { return nil }
+        do {
+            let content = path == "-" ? try Self.readInput() : try Files.readAll(path, limit: Self.fileLimit)
+            return try PasswordText.read(content)
+        } catch {
+            let problem = error is PasswordText.Problem ? "the password \(error)" : "\(error)"
+            throw Rotation.Failure(.usage, "--password-file \(path): \(problem)")
+        }
+    }
+
+    /// Reads the descriptor itself, since /dev/stdin can't be opened after a change of user.
+    private static func readInput() throws(SystemError) -> [UInt8] {
+        var (content, piece) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
+        while content.count <= fileLimit {
+            let count = try system("read", "stdin") { read(STDIN_FILENO, &piece, piece.count) }
+            if count == 0 { break }
+            content += piece[..<count]
+        }
+        return content
+    }
 }

@@ -1,9 +1,69 @@
+import Config
 import Control
+import Peers
 import Platform
+import Supervision
 
+/// Answers `secret rotate` and `password rotate`. The command line draws the new values, so that a request
+/// which it repeats after a change of leader is the same request.
 final class RotationHandler {
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {}
+    /// Nil on a node that authenticates by certificates alone.
+    weak var secrets: SecretKeeper?
+    weak var passwords: CredentialFiles?
 
-    func take(_ call: ControlCall) { call.fail(.refused, "not built") }
+    private let node: any NodeView
 
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) { self.node = node }
+
+    func take(_ call: ControlCall) {
+        guard let document = node.document else { return call.fail(.tryAgain, "no cluster yet") }
+        call.command == .secretRotate ? rotateSecret(call, document) : rotatePassword(call, document)
+    }
+
+    /// A dry run changes nothing, and tells what this node's files hold.
+    private func isQuestion(_ call: ControlCall) -> Bool { call.arguments["dry-run"] != nil }
+
+    private func rotateSecret(_ call: ControlCall, _ document: ClusterDocument) {
+        let configuration = node.configuration
+        if configuration.replicationCertificates != .off, configuration.tlsCAFile == nil {
+            return call.fail(.refused, Self.derivedAuthority)
+        }
+        if isQuestion(call) { return call.reply(secrets?.progress ?? RotationProgress(isStored: true)) }
+        guard let key = call.arguments["key"], ClusterSecret(hexadecimal: key) != nil,
+            let new = call.arguments["secret"].flatMap({ ClusterSecret(hexadecimal: $0) })
+        else { return call.fail(.usage, "the request must have a key and a secret of 64 hexadecimal digits") }
+        if document.security?.keys.former.contains(key) == true {
+            return call.fail(.refused, "a later `matriarch secret rotate` has replaced this rotation")
+        }
+        guard let secrets else { return call.submit(.secure(.keys(key: key, secret: nil))) }
+        // Until that is decided, nobody knows which secret this rotation would replace.
+        if let other = secrets.uncommitted, other != new.hexadecimal {
+            return call.fail(.tryAgain, "another rotation is being committed")
+        }
+        let former = secrets.secret
+        let rotated = RotatedSecret(
+            current: new.hexadecimal, former: former.hexadecimal, retired: [former.keyIdentity])
+        call.submit(.secure(.keys(key: key, secret: rotated)))
+    }
+
+    private static let derivedAuthority =
+        "replication_certificates takes its certificates from the secret, so a rotation would stop "
+        + "replication. First set it to 'offer' and then to 'off' on every node, and let `matriarch config "
+        + "set tls=on` protect replication"
+
+    private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
+        guard let role = call.arguments["role"].flatMap(RotatedRole.init) else {
+            return call.fail(.usage, RotatedRole.objection(to: call.arguments["role"] ?? ""))
+        }
+        if isQuestion(call) {
+            return call.reply(passwords?.progress(of: role) ?? RotationProgress(isStored: false))
+        }
+        let password = call.arguments["password"] ?? ""
+        if let problem = PasswordText.problem(with: password) {
+            return call.fail(.usage, "the password \(problem)")
+        }
+        let change: SecurityChange =
+            role == .operator ? .operatorPassword(password) : .replicationPassword(password)
+        call.submit(.secure(change))
+    }
 }

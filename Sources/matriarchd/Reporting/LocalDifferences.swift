@@ -11,6 +11,8 @@ struct LocalDifferences {
     /// The credentials as read at the start; generated where none were configured.
     private let local: Credentials
     private var lastCompared: ClusterValues?
+    /// A password that was rotated differs from its file by the operator's wish, which needs no report.
+    private var isReplicationRotated: Bool
 
     /// The values of the committed document that are compared.
     private struct ClusterValues: Hashable {
@@ -22,7 +24,8 @@ struct LocalDifferences {
         var credentials: Credentials
     }
 
-    init(_ configuration: Configuration, _ local: Credentials) {
+    init(_ configuration: Configuration, _ local: Credentials, isReplicationRotated: Bool = false) {
+        self.isReplicationRotated = isReplicationRotated
         self.configuration = configuration
         self.local = local
     }
@@ -36,6 +39,12 @@ struct LocalDifferences {
             shared: configuration.withSharedSettings(of: document),
             credentials: document.credentials)
         guard now != lastCompared else { return [] }
+        let before = lastCompared?.credentials ?? now.credentials
+        if before.replicationPassword != now.credentials.replicationPassword
+            || document.security?.formerReplicationPasswords.isEmpty == false
+        {
+            isReplicationRotated = true
+        }
         lastCompared = now
         var cluster = now.shared
         // A single member that is configured for another region takes the primary region along.
@@ -59,7 +68,8 @@ struct LocalDifferences {
                 "\(change.key) = '\(change.old)' (\(place)) is not acted on: the cluster has "
                 + "'\(change.new)'\(Self.way(to: change.old, of: change.key))"
         }
-        return values + passwords(now.credentials)
+        let isOperatorRotated = document.security?.operatorPasswordRevision ?? 0 > 0
+        return values + passwords(now.credentials, isOperatorRotated: isOperatorRotated)
     }
 
     private static func way(to wanted: String, of key: String) -> String {
@@ -75,21 +85,21 @@ struct LocalDifferences {
         return advice[key] ?? ""
     }
 
-    private func passwords(_ cluster: Credentials) -> [String] {
+    private func passwords(_ cluster: Credentials, isOperatorRotated: Bool) -> [String] {
         let pairs = [
             (
                 "operator_password_file",
                 isGiven(configuration.operatorPassword, configuration.operatorPasswordFile),
-                local.operatorPassword == cluster.operatorPassword
+                isOperatorRotated || local.operatorPassword == cluster.operatorPassword
             ),
             (
                 "replication_password_file",
                 isGiven(configuration.replicationPassword, configuration.replicationPasswordFile),
-                local.replicationPassword == cluster.replicationPassword
+                isReplicationRotated || local.replicationPassword == cluster.replicationPassword
             ),
         ]
         return pairs.filter { $0.1 && !$0.2 }.map { key, _, _ in
-            "\(key): the password given here is not acted on: the cluster has another since it was created"
+            "\(key): the password given here is not acted on: the cluster has another"
         }
     }
 

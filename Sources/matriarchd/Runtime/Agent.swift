@@ -26,6 +26,8 @@ final class Agent {
     let sampling: Sampling
     let helpers: Helpers
     private let credentialFiles: CredentialFiles
+    /// Nil on a node that authenticates by certificates alone.
+    private let secrets: SecretKeeper?
     private let hooks: Hooks
     let states: StateWriter
     private let directory: StateDirectory
@@ -61,9 +63,17 @@ final class Agent {
         sampling = parts.sampling
         states = parts.states
         directory = parts.directory
-        differences = LocalDifferences(parts.configuration, parts.node.settings.credentials)
         hooks = parts.hooks
         credentialFiles = CredentialFiles(parts.configuration, loop: parts.loop)
+        differences = LocalDifferences(
+            parts.configuration, parts.node.settings.credentials,
+            isReplicationRotated: credentialFiles.wasReplicationRotated())
+        secrets = try parts.secret.map { secret in
+            let files = SecretFiles(parts.configuration)
+            return SecretKeeper(
+                secret: secret, first: try ClusterSecret.load(files.configured), files: files,
+                network: parts.network, loop: parts.loop)
+        }
         helpers = try Helpers(
             node: local, loop: loop, network: network, journal: journal, clients: parts.clients,
             writeProbe: writeProbe)
@@ -72,6 +82,9 @@ final class Agent {
         network.revokes = { [unowned self] in local.document?.isRevoked($1, of: MemberID($0)) ?? false }
         certificates?.onRenewal = { [unowned self] in try renew($0) }
         certificates?.onEvent = { [unowned self] in tell(.certificate, $0, $1) }
+        secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
+        (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
+        followSecret()
         publisher.show(journal.newest)
     }
 
@@ -91,6 +104,7 @@ final class Agent {
         var clients: ClientFinder
         var places: LSNWatch
         var certificates: CertificateWatch?
+        var secret: ClusterSecret?
         var hooks: Hooks
         var states: StateWriter
         var directory: StateDirectory
@@ -109,6 +123,7 @@ final class Agent {
             for effect in local.node.step(next, at: Agent.now()) { perform(effect) }
         }
         isStepping = false
+        followSecret()
         writeProbe.want(local.node.wantsWriteProbe)
         poller.lookClosely(local.node.wantsCloseLook)
         poller.note(isQuorum: local.node.document?.durability.isQuorum == true)
@@ -122,6 +137,8 @@ final class Agent {
         reportDifferences()
         gatherNewsOfNewPrimary()
     }
+
+    private func followSecret() { secrets?.follow(local.node.linkSecurity, committed: local.node.document) }
 
     private func reportDifferences() {
         guard let document = local.node.document else { return }

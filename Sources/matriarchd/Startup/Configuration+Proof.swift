@@ -2,12 +2,15 @@ import Config
 import Peers
 import Platform
 import Postgres
+import Supervision
 
 extension Configuration {
     /// Loads what this node authenticates with to its peers: a certificate, a secret, or both.
     ///
-    /// - Parameter instance: the instance that a certificate is issued for. Any value will do for a check.
-    func loadProof(instance: String = "") throws -> Proof {
+    /// - Parameters:
+    ///   - instance: the instance that a certificate is issued for. Any value will do for a check.
+    ///   - rotated: the secret of the committed document, which takes the place of one that it has replaced.
+    func loadProof(instance: String = "", rotated: RotatedSecret? = nil) throws -> Proof {
         var source = operatorsCertificate
         let isLeft = clusterSecretFile == nil && Files.exists(clusterSecretPath)
         if source != nil, isLeft {
@@ -15,7 +18,8 @@ extension Configuration {
             Log.notice(
                 "the secret is accepted beside certificates until its file is gone: \(clusterSecretPath)")
         }
-        let secret = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
+        let found = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
+        let secret = try found.map { try SecretFiles(self).secret(inPlaceOf: $0, rotated) }
         if source == nil, replicationCertificates != .off { source = secret.map { .secret($0) } }
         let holder = PeerCertificate.Holder(name: nodeName, instance: instance)
         let certificate = try source.map { try PeerCertificate($0, for: holder, at: WallClock.now().seconds) }

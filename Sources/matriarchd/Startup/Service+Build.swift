@@ -21,7 +21,9 @@ extension Service {
         if configuration.nodeKind == .data {
             try checkPostgres(instance, &settings, isMember: loaded.durable.hard.committed != nil)
         }
-        let proof = try configuration.loadProof(instance: loaded.durable.instance)
+        let proof = try configuration.loadProof(
+            instance: loaded.durable.instance,
+            rotated: loaded.durable.hard.committed?.document.security?.secret)
         settings.member.keyFingerprint = proof.certificate?.keyFingerprint
         let nonce = SecureRandom.seed()
         let node = Node(
@@ -64,6 +66,7 @@ extension Service {
                 clients: try ClientFinder(instance: instance, loop: loop),
                 places: try LSNWatch(instance: instance),
                 certificates: try CertificateWatch(proof, instance: instance, loop: loop),
+                secret: proof.secret,
                 hooks: try Hooks(loop: loop), states: states, directory: directory, node: node))
         reference.agent = agent
         listen(to: keeper, for: agent, on: loop)

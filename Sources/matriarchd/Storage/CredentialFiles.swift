@@ -1,5 +1,6 @@
 import Config
 import Consensus
+import Control
 import Glibc
 import Platform
 import Supervision
@@ -9,12 +10,15 @@ final class CredentialFiles {
     private let loop: EventLoop
     private let operatorPath: String
     private let replicationPath: String
-    /// The password files that the configuration names. They are written only if they do not exist.
+    /// The password files that the configuration names. They are written only if they do not exist, also
+    /// after a rotation: they are the operator's, and count only at bootstrap.
     private let named: (operatorFile: String?, replicationFile: String?)
     private let retryEvery: Duration
     /// The credentials of the committed document.
     private var wanted: Credentials?
+    private var stored: Credentials?
     private var isBusy = false
+    private var retry: TimerID?
     /// Why the last attempt failed.
     private(set) var complaint: String?
 
@@ -32,9 +36,23 @@ final class CredentialFiles {
         if !isBusy { write(credentials) }
     }
 
+    func progress(of role: RotatedRole) -> RotationProgress {
+        RotationProgress(
+            file: role == .operator ? operatorPath : replicationPath, isStored: stored == wanted,
+            outdatedFile: role == .operator ? named.operatorFile : named.replicationFile, trouble: complaint)
+    }
+
+    /// This file exists once the replication password has changed on this node. The document forgets that.
+    private var rotationMark: String { replicationPath + ".rotated" }
+
+    /// Reads the disk, so it is for the start of the agent.
+    func wasReplicationRotated() -> Bool { Files.exists(rotationMark) }
+
     /// Writes the files on a short-lived thread, since that is normally needed once per run of the agent.
     private func write(_ credentials: Credentials) {
         isBusy = true
+        if let retry { loop.cancel(retry) }
+        retry = nil
         let files = [
             (operatorPath, credentials.operatorPassword), (replicationPath, credentials.replicationPassword),
         ]
@@ -42,14 +60,18 @@ final class CredentialFiles {
             (named.operatorFile, credentials.operatorPassword),
             (named.replicationFile, credentials.replicationPassword),
         ].compactMap { file, password in file.map { ($0, password) } }
+        let work: @Sendable () -> (own: String?, named: String?) = { [replicationPath, rotationMark] in
+            let before = try? Files.readText(replicationPath)
+            let isRotated = before != nil && before != credentials.replicationPassword + "\n"
+            let own = CredentialFiles.store((isRotated ? [(rotationMark, "")] : []) + files)
+            return (own, own ?? CredentialFiles.store(wanted.filter { !Files.exists($0.0) }))
+        }
         do {
             let worker = try WorkerThread(name: "passwords", loop: loop, capacity: 1)
             defer { worker.stop(join: false) }
-            let work: @Sendable () -> String? = {
-                CredentialFiles.store(files) ?? CredentialFiles.store(wanted.filter { !Files.exists($0.0) })
-            }
-            try worker.submit(work) { [weak self] failure in
-                self?.finish(credentials, failure)
+            try worker.submit(work) { [weak self] failures in
+                if failures.own == nil { self?.stored = credentials }
+                self?.finish(credentials, failures.named)
             }
         } catch { finish(credentials, "\(error)") }
     }
@@ -59,12 +81,12 @@ final class CredentialFiles {
             Log.warning("the cluster's password files can't be written: \(failure)")
         }
         complaint = failure
-        if failure == nil, credentials == wanted {
-            isBusy = false
-            return
-        }
-        loop.at(BootClock.now() + retryEvery.nanoseconds) { [weak self] in
-            if let self, let wanted = self.wanted { self.write(wanted) }
+        isBusy = false
+        if let wanted, wanted != credentials { return write(wanted) }
+        guard failure != nil else { return }
+        retry = loop.at(BootClock.now() + retryEvery.nanoseconds) { [weak self] in
+            self?.retry = nil
+            self?.write(credentials)
         }
     }
 

@@ -9,6 +9,8 @@ struct Follow {
 
     /// How long to wait for streaming to begin. After that the report shows that it has not.
     private static let streamTimeout = Duration.milliseconds(250)
+    /// How long the service file holds a former password, if streaming does not begin sooner.
+    private static let formerPasswordTimeout = Duration.seconds(2)
     /// How long to wait for the first segment of a new timeline. A later one is zero-filled like any other.
     private static let segmentTimeout = Duration.milliseconds(500)
     /// A disk that runs full inside a sparse segment ends Postgres, and not just its walreceiver.
@@ -28,18 +30,46 @@ struct Follow {
             try !context.wal.hasSegment(of: upstream.timeline)
             && Files.space(at: context.wal.path).free >= Self.ampleBytes
         try context.gate.open(to: upstream, isSparse: isSparse)
-        if let before, before != (try Files.readText(context.gate.serviceFile)) {
+        let after = try Files.readText(context.gate.serviceFile)
+        if let before, Gate.identity(of: before) != Gate.identity(of: after) {
             // Postgres sees no change in its settings: the old stream must be ended for it.
             try postmaster.endWALReceivers()
         }
         try postmaster.signal(SIGHUP)
-        wait(upTo: Self.streamTimeout, in: context) { context.statusQuery.look()?.streaming == true }
-        guard isSparse else { return }
-        try wait(upTo: Self.segmentTimeout, in: context) {
-            try context.wal.hasSegment(of: upstream.timeline)
+        let begun = Result { try awaitStream(isSparse: isSparse, in: context) }
+        if isSparse {
+            try wait(upTo: Self.segmentTimeout, in: context) {
+                try context.wal.hasSegment(of: upstream.timeline)
+            }
+            try context.gate.fillSegments(from: upstream)
+            try postmaster.signal(SIGHUP)
         }
-        try context.gate.fillSegments(from: upstream)
-        try postmaster.signal(SIGHUP)
+        try begun.get()
+    }
+
+    /// Waits a moment for the stream. While a rotation spreads, it throws unless the stream runs or the
+    /// source accepts the newest password, so that the order is repeated.
+    private func awaitStream(isSparse: Bool, in context: OperationContext) throws {
+        let streams = { context.statusQuery.look()?.streaming == true }
+        var password = upstream.password
+        if !upstream.formerPasswords.isEmpty, !streams() {
+            do { password = try SourcePassword(instance: context.instance).accepted(by: upstream) } catch {
+                guard streams() else { throw error }
+            }
+        }
+        if password == upstream.password {
+            return wait(upTo: Self.streamTimeout, in: context, until: streams)
+        }
+        var former = upstream
+        former.password = password
+        try context.gate.open(to: former, isSparse: isSparse)
+        wait(upTo: Self.formerPasswordTimeout, in: context, until: streams)
+        // By the walreceiver's next connection the source may have replayed the newest password.
+        try context.gate.open(to: upstream, isSparse: isSparse)
+        guard streams() else {
+            throw PostgresError(
+                .timedOut, "streaming from \(upstream.member)", "it still expects a former password")
+        }
     }
 
     private func wait(upTo timeout: Duration, in context: OperationContext, until holds: () throws -> Bool)

@@ -1,0 +1,102 @@
+import Consensus
+import Control
+import FoundationEssentials
+import Platform
+import Supervision
+
+/// Takes one rotation through the agent, also across a change of leader.
+struct Rotation {
+    struct Failure: Error {
+        let code: ExitCode
+        /// Nil when it is printed already.
+        let reason: String?
+
+        init(_ code: ExitCode, _ reason: String?) { (self.code, self.reason) = (code, reason) }
+    }
+
+    let conversation: Conversation
+    /// The arguments that say what is rotated.
+    let subject: [String: String]
+
+    /// These are in nanoseconds.
+    private static let pollInterval: Int64 = 100_000_000
+    private static let retryInterval: Int64 = 500_000_000
+    private static let timeout: Int64 = 60_000_000_000
+    /// The leader commits one change at a time, so a request just after another may have to be repeated.
+    private static let attempts = 6
+
+    /// What this node's files hold. The agent refuses this as it would refuse the rotation.
+    func progress() throws(Failure) -> RotationProgress {
+        let question = subject.merging(["dry-run": "true"]) { $1 }
+        let (json, code, complaint) = conversation.answer(to: conversation.invocation.entry.id, question)
+        guard let json, let progress = try? JSONDecoder().decode(RotationProgress.self, from: Data(json))
+        else { throw Failure(code == .done ? .refused : code, complaint ?? Conversation.unreadable) }
+        return progress
+    }
+
+    func status() throws(Failure) -> StatusReport {
+        var poller = StatusPoller(conversation)
+        guard let status = poller.poll() else { throw Failure(poller.code, nil) }
+        return status
+    }
+
+    /// Submits the new values, and waits until they are in force and in this node's file.
+    ///
+    /// - Parameter lack: what a status that knows of the rotation still lacks; nil when it lacks nothing.
+    func carryOut(_ values: [String: String], lack: (StatusReport, SecurityStatus) -> String?)
+        throws(Failure) -> (StatusReport, RotationProgress)
+    {
+        let request = subject.merging(values) { $1 }
+        var wanted = try submit(request)
+        let end = BootClock.now() + Self.timeout
+        var poller = StatusPoller(conversation)
+        var lacking = "this node has not heard of its commit"
+        while BootClock.now() < end {
+            defer { BootClock.sleep(nanoseconds: Self.pollInterval) }
+            guard let status = poller.poll(), let told = status.document, told >= wanted else { continue }
+            // A change that only the former leader knew of is lost, and the status does not show that.
+            if told.term > wanted.term {
+                wanted = try submitAgain(request) ?? wanted
+            } else if let what = status.security.flatMap({ lack(status, $0) }) {
+                lacking = what
+            } else {
+                let progress = try progress()
+                if progress.isStored { return (status, progress) }
+                lacking = "this node has not written its file" + (progress.trouble.map { ": \($0)" } ?? "")
+            }
+        }
+        throw Failure(
+            poller.codeWhenLate,
+            "not done within \(Self.timeout / 1_000_000_000) s, and the cluster keeps trying: \(lacking)")
+    }
+
+    /// - Returns: the version of the document that holds the rotation.
+    private func submit(_ request: [String: String]) throws(Failure) -> Version {
+        for _ in 1..<Self.attempts {
+            let (code, accepted) = conversation.askForChange(request, willRetry: true)
+            if let version = accepted?.answer.document { return version }
+            guard code == .tryAgain else { throw Failure(code == .done ? .refused : code, nil) }
+            BootClock.sleep(nanoseconds: Self.retryInterval)
+        }
+        let (code, accepted) = conversation.askForChange(request)
+        guard let version = accepted?.answer.document else {
+            throw Failure(code == .done ? .refused : code, nil)
+        }
+        return version
+    }
+
+    /// - Returns: nil when the new leader can't take it yet.
+    private func submitAgain(_ request: [String: String]) throws(Failure) -> Version? {
+        let (code, accepted) = conversation.askForChange(request, willRetry: true)
+        if code == .refused { throw Failure(code, nil) }
+        if accepted == nil { BootClock.sleep(nanoseconds: Self.retryInterval) }
+        return accepted?.answer.document
+    }
+}
+
+extension StatusReport {
+    /// The members that this node does not hear.
+    var away: [String] { members.filter { !$0.reachable }.map(\.name) }
+
+    func reachable(among names: [String]) -> [String] { names.filter { !away.contains($0) } }
+}

@@ -1,0 +1,77 @@
+import Control
+import Supervision
+
+/// What a rotation prints. With `--json` it has the keys of a `CommandAnswer`, and its own.
+struct RotationStory: Encodable {
+    private let verdict = CommandAnswer.Verdict.accepted
+    private(set) var lines: [String]
+    /// The file on this node that has the secret or the password.
+    private let file: String?
+    private let fingerprint: String?
+    /// The members that get the change when they return.
+    private let away: [String]
+
+    private init(_ lines: [String], _ progress: RotationProgress, away: [String]) {
+        (self.lines, self.away) = (lines, away)
+        (file, fingerprint) = (progress.file, progress.fingerprint)
+    }
+
+    static func planOfSecret(_ progress: RotationProgress, _ status: StatusReport) -> RotationStory {
+        let secret = progress.fingerprint.map { "the cluster secret (fingerprint \($0)) and " } ?? ""
+        let lines = ["Would replace \(secret)the agents' certificate authority on all members"]
+        return RotationStory(lines + planEnd(status), progress, away: status.away)
+    }
+
+    static func planOfPassword(_ role: RotatedRole, _ progress: RotationProgress, _ status: StatusReport)
+        -> RotationStory
+    {
+        let lines = ["Would replace the \(role.rawValue) password, and write it to \(progress.file ?? "")"]
+        return RotationStory(lines + planEnd(status), progress, away: status.away)
+    }
+
+    private static func planEnd(_ status: StatusReport) -> [String] {
+        status.away.map { "\($0) is away, and would catch up when it returns" } + ["Nothing was changed"]
+    }
+
+    static func secret(_ progress: RotationProgress, _ status: StatusReport) -> RotationStory {
+        var lines: [String]
+        if let fingerprint = progress.fingerprint, let file = progress.file {
+            lines = ["The cluster secret is rotated, fingerprint \(fingerprint)"]
+            lines.append("New members need a copy of \(file)")
+        } else {
+            lines = ["The agents' certificate authority is replaced"]
+            lines.append("This node has no cluster secret: if another member has one, run this there too")
+        }
+        if let outdated = progress.outdatedFile {
+            lines.append("warning: \(outdated) lacks the new secret: \(progress.trouble ?? "")")
+            lines.append("The agents do not need it there; `matriarch doctor` says how to update each node's")
+        }
+        let away = status.security?.withFormerSecret ?? []
+        lines += away.map {
+            "\($0) is away, and catches up when it returns. Until then the former "
+                + "\(progress.file == nil ? "authority" : "secret") is accepted in its name; "
+                + "`matriarch member remove \($0)` ends that"
+        }
+        if let tls = status.security?.tls, tls != .off {
+            lines.append(
+                "Clients should replace their sslrootcert by what `matriarch certificate authority` prints; "
+                    + "the old file keeps working for 4 rotations, this one included")
+        }
+        return RotationStory(lines, progress, away: away)
+    }
+
+    static func password(_ role: RotatedRole, _ progress: RotationProgress, _ status: StatusReport)
+        -> RotationStory
+    {
+        var lines = ["The \(role.rawValue) password is rotated; the new one is in \(progress.file ?? "")"]
+        lines.append("Sessions that are open stay open")
+        if let outdated = progress.outdatedFile {
+            lines.append("\(outdated) is left as it is: it counts only when a cluster is created")
+        }
+        lines += status.away.map { "\($0) is away, and catches up when it returns" }
+        if role == .replication, status.away.isEmpty, status.security?.isPasswordSpreading == true {
+            lines.append("A standby has not replayed the change yet, and accepts the former one until it has")
+        }
+        return RotationStory(lines, progress, away: status.away)
+    }
+}

@@ -1,0 +1,133 @@
+import Consensus
+import Control
+import Peers
+import Platform
+import Supervision
+
+/// Makes the links and the files follow the document's secret (peers: Rotation of the secret).
+final class SecretKeeper {
+    private static let retryInterval: Duration = .seconds(10)
+
+    /// The secret of the last committed rotation, or else the file's.
+    private(set) var secret: ClusterSecret
+    var onWarning: ((String) -> Void)?
+
+    private let loop: EventLoop
+    private let network: PeerNetwork
+    private let files: SecretFiles
+    /// The secret that `cluster_secret_file` held at the start.
+    private let first: ClusterSecret
+    private var followed: Source?
+    /// The committed rotation, if it counts on this node.
+    private var wanted: RotatedSecret?
+    private var stored: ClusterSecret?
+    /// Why `cluster_secret_file` lacks the stored secret.
+    private var obstacle: String?
+    /// Why the last attempt stored nothing.
+    private var complaint: String?
+    private var isBusy = false
+
+    /// What the ring is made of.
+    private struct Source: Equatable {
+        var accepted: RotatedSecret?
+        var committed: RotatedSecret?
+        var behind: [MemberID]
+        var members: [Member]
+    }
+
+    /// - Parameters:
+    ///   - secret: the secret that counts by the committed document.
+    ///   - first: the secret in `cluster_secret_file`.
+    init(
+        secret: ClusterSecret, first: ClusterSecret, files: SecretFiles, network: PeerNetwork, loop: EventLoop
+    ) {
+        (self.secret, self.first) = (secret, first)
+        (self.files, self.network, self.loop) = (files, network, loop)
+    }
+
+    /// The secret of a rotation that this node has accepted, and does not know to be committed.
+    var uncommitted: String? {
+        guard let followed, followed.accepted?.current != followed.committed?.current else { return nil }
+        return followed.accepted?.current
+    }
+
+    var progress: RotationProgress {
+        RotationProgress(
+            file: file, isStored: stored == secret, fingerprint: secret.fingerprint,
+            outdatedFile: obstacle == nil ? nil : files.configured, trouble: complaint ?? obstacle)
+    }
+
+    private var file: String { obstacle == nil ? files.configured : files.copy }
+
+    /// - Parameter accepted: the newest keys that the node has accepted, committed or not.
+    func follow(_ accepted: Security?, committed document: ClusterDocument?) {
+        let source = Source(
+            accepted: accepted?.secret, committed: document?.security?.secret, behind: accepted?.behind ?? [],
+            members: document?.members ?? [])
+        guard source != followed else { return }
+        followed = source
+        if let rotated = source.committed, let next = rotated.successor(of: secret) {
+            if next != secret {
+                Log.notice("the cluster secret is rotated", [("fingerprint", next.fingerprint)])
+            }
+            (secret, wanted) = (next, rotated)
+            store()
+        }
+        useRing()
+    }
+
+    private func useRing() {
+        guard let source = followed else { return }
+        var ring = SecretRing(current: secret, file: file)
+        ring.members = Dictionary(source.members.map { ($0.id.name, $0.instance) }) { $1 }
+        if let rotated = source.accepted, let current = rotated.successor(of: secret) {
+            ring.current = current
+            ring.former = rotated.former.flatMap { ClusterSecret(hexadecimal: $0) }
+            ring.behind = Set(source.behind.map(\.name))
+            ring.retired = rotated.retired
+        }
+        do { try network.use(ring) } catch {
+            // The node reports the rotation as taken, so its links must not stay with the former secret.
+            Log.error("the links can't use the cluster secret: \(error)")
+            Log.flush()
+            fatalError("the links can't use the cluster secret")
+        }
+    }
+
+    // MARK: The files
+
+    private func store() {
+        guard !isBusy, stored != secret, let retired = wanted?.retired else { return }
+        isBusy = true
+        let (files, secret, first) = (files, secret, first)
+        let work: @Sendable () -> Result<String?, any Error> = {
+            Result { try files.store(secret, retired: retired, first: first) }
+        }
+        do {
+            let worker = try WorkerThread(name: "secret", loop: loop, capacity: 1)
+            defer { worker.stop(join: false) }
+            try worker.submit(work) { [weak self] in self?.finish(secret, $0) }
+        } catch { finish(secret, .failure(error)) }
+    }
+
+    private func finish(_ written: ClusterSecret, _ outcome: Result<String?, any Error>) {
+        switch outcome {
+        case .success(let reason):
+            (stored, obstacle, complaint, isBusy) = (written, reason, nil, false)
+            if let reason {
+                onWarning?(
+                    "\(files.configured) lacks the rotated secret (\(reason)): new members need \(files.copy)"
+                )
+            }
+            useRing()
+            store()
+        case .failure(let error):
+            if complaint != "\(error)" { onWarning?("the rotated secret can't be written: \(error)") }
+            complaint = "\(error)"
+            loop.at(BootClock.now() + Self.retryInterval.nanoseconds) { [weak self] in
+                self?.isBusy = false
+                self?.store()
+            }
+        }
+    }
+}

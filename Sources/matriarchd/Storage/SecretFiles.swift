@@ -1,0 +1,104 @@
+import Config
+import Consensus
+import Glibc
+import Peers
+import Platform
+import Supervision
+
+/// The files that hold the cluster secret (peers: Rotation of the secret). Every method may wait for a disk.
+///
+/// The agent may be unable to write `cluster_secret_file`, and a container's is made anew at each start. So
+/// the state directory has a copy of a rotated secret, and a note of the secret that the copy supersedes.
+struct SecretFiles: Sendable {
+    let configured: String
+    let copy: String
+    private let note: String
+
+    /// A write of this size reaches the disk whole or not at all.
+    private static let sectorBytes = 512
+
+    init(_ configuration: Configuration) {
+        configured = configuration.clusterSecretPath
+        copy = configuration.stateDirectory + "/rotated.secret"
+        note = configuration.stateDirectory + "/rotated.supersedes"
+    }
+
+    /// The secret that counts when `cluster_secret_file` holds `found`.
+    func secret(inPlaceOf found: ClusterSecret, _ rotated: RotatedSecret?) throws -> ClusterSecret {
+        let own = isSuperseded(found) ? try ClusterSecret.load(copy) : found
+        return rotated?.successor(of: own) ?? own
+    }
+
+    private func isSuperseded(_ secret: ClusterSecret) -> Bool {
+        (try? Files.readText(note)) == secret.keyIdentity + "\n" && Files.exists(copy)
+    }
+
+    /// Stores the secret of a committed rotation.
+    ///
+    /// - Parameter first: the secret that `cluster_secret_file` held when the agent started.
+    /// - Returns: why `cluster_secret_file` lacks the secret; nil when it has it.
+    /// - Throws: when the copy can't be written.
+    func store(_ secret: ClusterSecret, retired: [String], first: ClusterSecret) throws -> String? {
+        if (try? ClusterSecret.load(copy)) != secret { try Files.replaceDurably(copy, secret.fileContent) }
+        if first != secret, !isSuperseded(first) {
+            try Files.replaceDurably(note, Array((first.keyIdentity + "\n").utf8))
+        }
+        do {
+            let found = try ClusterSecret.load(configured)
+            if found == secret { return nil }
+            guard found == first || retired.contains(found.keyIdentity) else {
+                return "somebody has put another secret there, which counts from the next start"
+            }
+            try overwrite(with: secret)
+            return nil
+        } catch { return "\(error)" }
+    }
+
+    /// Writes in place, because the agent may write that file but not its directory. Owner, mode and links
+    /// stay as they are.
+    private func overwrite(with secret: ClusterSecret) throws {
+        let length = try Files.readAll(configured, limit: Self.sectorBytes).count
+        var content = secret.fileContent
+        content += repeatElement(UInt8(ascii: "\n"), count: max(0, length - content.count))
+        let file = try system("open", configured) { open(configured, O_WRONLY | O_CLOEXEC) }
+        defer { close(file) }
+        let written = try system("pwrite", configured) { pwrite(file, content, content.count, 0) }
+        guard written == content.count else {
+            throw SystemError(call: "pwrite", code: EIO, detail: configured)
+        }
+        try system("fsync", configured) { fsync(file) }
+    }
+
+    /// What `doctor` says of the rotated secret on the node of this name.
+    func findings(_ document: ClusterDocument?, node: String) -> [Finding] {
+        guard let security = document?.security, let rotated = security.secret else { return [] }
+        var findings: [Finding] = []
+        if let found = try? ClusterSecret.load(configured), found.hexadecimal != rotated.current,
+            rotated.retired.contains(found.keyIdentity) || isSuperseded(found)
+        {
+            findings.append(
+                Finding(
+                    .warning, "secret",
+                    "\(configured) holds a secret that was rotated: this agent uses \(copy), and a new "
+                        + "member needs that file",
+                    remedy: "there: cp \(copy) \(configured)"))
+        }
+        if let first = security.behind.first, document?.primaryMember?.name == node {
+            let names = security.behind.map(\.name).joined(separator: ", ")
+            findings.append(
+                Finding(
+                    .warning, "secret", "the former secret is still accepted in the name of \(names)",
+                    remedy: "bring them back, or if one is gone for good: matriarch member remove \(first)"))
+        }
+        return findings
+    }
+}
+
+extension RotatedSecret {
+    /// The document's secret, if `own` is that or one that it has replaced. Any other was put on this node by
+    /// an operator, and wins.
+    func successor(of own: ClusterSecret) -> ClusterSecret? {
+        own.hexadecimal == current || retired.contains(own.keyIdentity)
+            ? ClusterSecret(hexadecimal: current) : nil
+    }
+}

@@ -1,0 +1,250 @@
+import FoundationEssentials
+import Lab
+import Platform
+import Synchronization
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Rotation", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct RotationTests {
+        @Test("All three rotations go unnoticed under load, and a member that is away catches up")
+        func underLoad() throws {
+            let (herd, first) = try makeHerd()
+            try Arena.trial(on: herd, once: .counted(2)) { herd, trial in
+                let primary = try herd.primary()
+                let (asked, away) = (herd.others(than: primary)[0], herd.others(than: primary)[1])
+                let calm = try Undisturbed(trial, through: [primary, asked])
+                let receiver = try walReceiver(of: asked)
+                try refusals(on: asked, herd)
+                #expect(try secret(of: asked) == first)
+                try asked.order("secret", "rotate")
+                let second = try secret(of: asked)
+                try herd.until("all have the file") {
+                    try herd.nodes.allSatisfy { try secret(of: $0) == second }
+                }
+                #expect(second != first)
+                try rotateOperator(on: asked, herd)
+                try calm.expect("with all members")
+
+                try away.losePower()
+                try herd.until("\(away.name) is missed") {
+                    try asked.view().member(away.name)?.reachable == false
+                }
+                #expect(try asked.order("secret", "rotate", "--yes").output.contains("\(away.name) is away"))
+                let again = try asked.command("secret", "rotate", "--dry-run")
+                #expect(again.status == 75 && again.error.contains("member remove \(away.name)"), "\(again)")
+                let told = try asked.order("password", "rotate", "replication", "--json").output
+                let password = try read(asked.stateDirectory + "/replication_password")
+                #expect(told.contains(#""away":["\#(away.name)"]"#) && !told.contains(password), "\(told)")
+                #expect(try !replicates(from: asked, to: primary, password: "herd-replication"))
+                #expect(try replicates(from: asked, to: primary, password: password))
+                try away.returnPower()
+                try untilRotated(herd)
+                try calm.expect("with a member away")
+                #expect(try walReceiver(of: asked) == receiver)
+                for node in herd.nodes {
+                    #expect(!node.log().contains(password) && !node.log().contains(second))
+                }
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test(
+            "With a lease of a second links move unnoticed; stale files restart, and only the new file joins")
+        func files() throws {
+            let (herd, first) = try makeHerd(spares: 1, lease: .seconds(1))
+            try Arena.trial(on: herd, once: .counted(2)) { herd, trial in
+                let primary = try herd.primary()
+                let (locked, spare) = (herd.others(than: primary)[0], herd.spares[0])
+                try Tool.run(["chmod", "400", try locked.setting("cluster_secret_file")])
+                let calm = try Undisturbed(trial, through: herd.nodes)
+                let term = try primary.view().term
+                for _ in 0..<3 { try primary.order("secret", "rotate") }
+                let copy = locked.stateDirectory + "/rotated.secret"
+                #expect(try locked.order("secret", "rotate").output.contains("need a copy of \(copy)"))
+                try primary.order("password", "rotate", "replication")
+                #expect(try secret(of: locked) == first)
+                #expect(try primary.command("doctor").output.contains("cp \(copy)"))
+                try spare.start()
+                try herd.until("both sides say why the old secret is refused") {
+                    spare.log().contains("our cluster secret was rotated")
+                        && locked.log().contains("copy \(copy) from \(locked.name)")
+                }
+                try herd.until("the links of the former secrets have ended") {
+                    try herd.nodes.allSatisfy { try peerConnections(of: $0) == 4 }
+                }
+                try calm.expect()
+                #expect(try primary.view().term == term && primary.view().member(spare.name) == nil)
+                try spare.stop()
+                try herd.machine.write(try read(copy) + "\n", to: try spare.setting("cluster_secret_file"))
+                try spare.start()
+                try herd.until(.replica(spare.name), within: Arena.patience)
+                let removal = try primary.order("member", "remove", spare.name).output
+                #expect(removal.contains("matriarch secret rotate"), "\(removal)")
+                try spare.stop()
+
+                for node in herd.nodes { try node.losePower() }
+                for node in herd.nodes {
+                    try herd.machine.write(first + "\n", to: try node.setting("cluster_secret_file"))
+                    try node.returnPower()
+                }
+                try untilRotated(herd)
+                #expect(try secret(of: primary) != first)
+                #expect(herd.nodes.allSatisfy { !$0.log().contains("the password given here") })
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test(
+            "The leader dies just after a rotation, and the majority needs a member that lacks it",
+            arguments: [["secret", "rotate"], ["password", "rotate", "replication"]])
+        func leaderDies(words: [String]) throws {
+            try Arena.trial(on: try makeHerd().herd, once: .counted(2)) { herd, trial in
+                let primary = try herd.primary()
+                let (asked, away) = (herd.others(than: primary)[0], herd.others(than: primary)[1])
+                try away.losePower()
+                try rotate(words, on: asked) {
+                    try herd.until("the leader has accepted it") {
+                        primary.log().contains("replaced (asked by")
+                    }
+                    try primary.losePower()
+                    try away.returnPower()
+                    try herd.until(
+                        .primary(isNot: primary.name), seenBy: [asked, away], within: Arena.patience)
+                }
+                try trial.writesGoOn()
+                try primary.returnPower()
+                try untilRotated(herd)
+                let isOldAccepted = try replicates(
+                    from: primary, to: try herd.primary(), password: "herd-replication")
+                #expect(isOldAccepted == (words[0] == "secret"))
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test("A rotation that only a cut-off leader has accepted is repeated with its successor")
+        func neverCommitted() throws {
+            let (herd, first) = try makeHerd(lease: Arena.longLease)
+            try Arena.trial(on: herd, once: .counted(2)) { herd, trial in
+                let primary = try herd.primary()
+                let others = herd.others(than: primary)
+                for other in others { try primary.cut(from: other) }
+                try rotate(["secret", "rotate"], on: primary) {
+                    try herd.until("the leader has accepted it") {
+                        primary.log().contains("replaced (asked by")
+                    }
+                    try herd.until(.primary(isNot: primary.name), seenBy: others, within: Arena.patience)
+                    #expect(try herd.nodes.allSatisfy { try secret(of: $0) == first })
+                    for node in herd.nodes { try node.heal() }
+                }
+                try untilRotated(herd)
+                #expect(try secret(of: primary) != first)
+                try trial.expectNothingLost()
+            }
+        }
+
+        // MARK: Steps
+
+        /// A herd whose nodes each have a file of their own, as machines do, and the text of that file.
+        private func makeHerd(spares: Int = 0, lease: Duration = Arena.lease) throws
+            -> (herd: Herd, secret: String)
+        {
+            let herd = try Arena.makeHerd(spares: spares, lease: lease)
+            let text = try secret(of: herd.nodes[0])
+            for node in herd.nodes + herd.spares {
+                try herd.machine.write(text + "\n", to: node.directory + "/cluster.secret")
+                try node.configure(["cluster_secret_file": node.directory + "/cluster.secret"])
+            }
+            return (herd, text)
+        }
+
+        private func refusals(on node: HerdNode, _ herd: Herd) throws {
+            let file = node.directory + "/bad.password"
+            try herd.machine.write("ends with a space \n", to: file)
+            for (words, said) in [
+                (["somebody"], "must be operator or replication"),
+                (["operator", "--password-file", file], "ends with a space"),
+                (["operator", "--password-file", file + ".none"], "No such file"),
+                (["operator", "--password-file", "-"], "is empty"),
+                (["operator", "--password=x"], "no such flag"),
+            ] {
+                let refused = try node.command(["password", "rotate"] + words)
+                #expect(refused.status == 64 && refused.error.contains(said), "\(refused)")
+            }
+            #expect(try node.order("secret", "rotate", "--dry-run").output.hasSuffix("Nothing was changed\n"))
+            #expect(try node.order("password", "rotate", "operator", "--dry-run").output.hasPrefix("Would"))
+            #expect(try !node.order("events", "--all").output.contains("is replaced"))
+        }
+
+        /// Rotates to a random password, and back to the one that the test's clients have.
+        private func rotateOperator(on node: HerdNode, _ herd: Herd) throws {
+            let (path, file) = (node.stateDirectory + "/operator_password", node.directory + "/new.password")
+            #expect(try node.order("password", "rotate", "operator").output.contains(path))
+            var door = node.entrance
+            #expect(throws: SessionError.self) { try Session(door, within: Arena.patience) }
+            door.password = try read(path)
+            #expect(try Session(door, within: Arena.patience).value("select 1") == "1")
+            try herd.machine.write("\u{FEFF}\(node.entrance.password)\r\n", to: file)
+            try node.order("password", "rotate", "operator", "--password-file", file)
+            #expect(try Session(node.entrance, within: Arena.patience).value("select 1") == "1")
+        }
+
+        /// Runs a command that must succeed, and does something else meanwhile.
+        private func rotate(_ words: [String], on node: HerdNode, meanwhile: () throws -> Void) throws {
+            final class Ending: Sendable { let outcome = Mutex<Result<Tool.Outcome, any Error>?>(nil) }
+            let ending = Ending()
+            let thread = try Thread.start(name: "rotate") {
+                let outcome = Result { try node.command(words, within: Arena.patience) }
+                ending.outcome.withLock { $0 = outcome }
+            }
+            let done = Result { try meanwhile() }
+            thread.join()
+            try done.get()
+            let outcome = try #require(ending.outcome.withLock { $0 }).get()
+            #expect(outcome.status == 0, "\(outcome)")
+        }
+
+        private func untilRotated(_ herd: Herd) throws {
+            try herd.until(herd.isWhole, within: Arena.patience)
+            try herd.until("no former secret or password is left", within: Arena.patience) {
+                let status = try herd.primary().order("status", "--json").output
+                return try [#""former_secret":[]"#, #""password_spreading":false"#].allSatisfy(
+                    status.contains)
+                    && Set(herd.nodes.map(secret)).count == 1
+            }
+        }
+
+        private func read(_ path: String) throws -> String { String(try SourceTree.read(path).dropLast()) }
+
+        private func secret(of node: HerdNode) throws -> String {
+            try read(try node.setting("cluster_secret_file"))
+        }
+
+        private func walReceiver(of node: HerdNode) throws -> String {
+            let session = try Session(node.database, within: Arena.patience)
+            return try #require(try session.value("select pid from pg_stat_wal_receiver"))
+        }
+
+        /// Whether the source accepts the password from a member's machine.
+        private func replicates(from node: HerdNode, to source: HerdNode, password: String) throws -> Bool {
+            let conninfo =
+                "host=\(source.address) port=5433 user=repluser password=\(password) dbname=postgres"
+            let outcome = try node.run([
+                "sh", "-c", #"exec "$0" -Xw "$1" -c "select 1""#, psql(node), conninfo,
+            ])
+            #expect(
+                outcome.status == 0 || outcome.error.contains("password authentication failed"), "\(outcome)")
+            return outcome.status == 0
+        }
+
+        private func psql(_ node: HerdNode) -> String { node.postgresBin + "/psql" }
+
+        /// The open connections from and to the node's agent.
+        private func peerConnections(of node: HerdNode) throws -> Int {
+            let script = "ss -Htn state established '( sport = :5501 or dport = :5501 )'"
+            return try node.run(["sh", "-c", script]).output.split(separator: "\n").count
+        }
+    }
+}
