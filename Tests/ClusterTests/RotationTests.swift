@@ -37,8 +37,8 @@ extension RealPostgres {
                 let told = try asked.order("password", "rotate", "replication", "--json").output
                 let password = try read(asked.stateDirectory + "/replication_password")
                 #expect(told.contains(#""away":["\#(away.name)"]"#) && !told.contains(password), "\(told)")
-                #expect(try !replicates(from: asked, to: primary, password: "herd-replication"))
-                #expect(try replicates(from: asked, to: primary, password: password))
+                #expect(try !replicates(asked, password: "herd-replication"))
+                #expect(try replicates(asked, password: password))
                 try away.returnPower()
                 try untilRotated(herd)
                 try calm.expect("with a member away")
@@ -117,8 +117,7 @@ extension RealPostgres {
                 try trial.writesGoOn()
                 try primary.returnPower()
                 try untilRotated(herd)
-                let isOldAccepted = try replicates(
-                    from: primary, to: try herd.primary(), password: "herd-replication")
+                let isOldAccepted = try replicates(primary, password: "herd-replication")
                 #expect(isOldAccepted == (words[0] == "secret"))
                 try trial.expectNothingLost()
             }
@@ -130,19 +129,46 @@ extension RealPostgres {
             try Arena.trial(on: herd, once: .counted(2)) { herd, trial in
                 let primary = try herd.primary()
                 let others = herd.others(than: primary)
-                for other in others { try primary.cut(from: other) }
+                try primary.cut(.everything)
                 try rotate(["secret", "rotate"], on: primary) {
                     try herd.until("the leader has accepted it") {
                         primary.log().contains("replaced (asked by")
                     }
                     try herd.until(.primary(isNot: primary.name), seenBy: others, within: Arena.patience)
                     #expect(try herd.nodes.allSatisfy { try secret(of: $0) == first })
-                    for node in herd.nodes { try node.heal() }
+                    try primary.heal()
                 }
                 try untilRotated(herd)
                 #expect(try secret(of: primary) != first)
                 try trial.expectNothingLost()
             }
+        }
+
+        @Test(
+            "A secret that gives replication its certificates stays; without one the authority is rotated",
+            .requiresTools("openssl"))
+        func withCertificates() throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["replication_certificates": "offer"])
+            let (node, room) = (herd.nodes[0], try CertificateTests().authority())
+            try herd.start()
+            try herd.until(.writable, within: Arena.patience)
+            let refused = try node.command("secret", "rotate")
+            #expect(refused.status == 1 && refused.error.contains("config set tls=on"), "\(refused)")
+            try node.stop()
+            try node.configure([
+                "cluster_secret_file": nil, "replication_certificates": nil,
+                "tls_ca_file": room.file("ca.crt"), "tls_ca_key_file": room.file("ca.key"),
+            ])
+            try node.start()
+            try herd.until(.writable, within: Arena.patience)
+            #expect(try node.order("secret", "rotate").output.contains("This node has no cluster secret"))
+            let piped = ["sh", "-c", #"echo "fröm a: pipe" | "$@""#, "sh", herd.programs["matriarch"]]
+            let outcome = try node.run(piped + ["password", "rotate", "operator", "--password-file", "-"])
+            var door = node.entrance
+            door.password = "fröm a: pipe"
+            #expect(outcome.status == 0 && !outcome.output.contains(door.password), "\(outcome)")
+            #expect(try Session(door, within: Arena.patience).value("select 1") == "1")
+            try herd.destroy()
         }
 
         // MARK: Steps
@@ -227,19 +253,17 @@ extension RealPostgres {
             return try #require(try session.value("select pid from pg_stat_wal_receiver"))
         }
 
-        /// Whether the source accepts the password from a member's machine.
-        private func replicates(from node: HerdNode, to source: HerdNode, password: String) throws -> Bool {
-            let conninfo =
-                "host=\(source.address) port=5433 user=repluser password=\(password) dbname=postgres"
+        /// Whether the standby's source accepts the password, on a connection like its walreceiver's.
+        private func replicates(_ node: HerdNode, password: String) throws -> Bool {
+            let script = #"PGSERVICEFILE="$0/upstream.conf" exec "$1/psql" -Xw "$2" -c "select 1""#
+            let conninfo = "service=matriarch_upstream password=\(password) dbname=postgres"
             let outcome = try node.run([
-                "sh", "-c", #"exec "$0" -Xw "$1" -c "select 1""#, psql(node), conninfo,
+                "sh", "-c", script, node.runtimeDirectory, node.postgresBin, conninfo,
             ])
-            #expect(
-                outcome.status == 0 || outcome.error.contains("password authentication failed"), "\(outcome)")
+            let isRefused = outcome.error.contains("password authentication failed")
+            #expect(outcome.status == 0 || isRefused, "\(outcome)")
             return outcome.status == 0
         }
-
-        private func psql(_ node: HerdNode) -> String { node.postgresBin + "/psql" }
 
         /// The open connections from and to the node's agent.
         private func peerConnections(of node: HerdNode) throws -> Int {

@@ -44,13 +44,7 @@ extension Service {
                 if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
             }
         }
-        let health = HealthWatch(
-            loop: loop, connection: try ConnectionProbe(instance: instance),
-            storage: try StorageProbe(instance: instance)
-        ) { report in
-            reference.agent?.publisher.note(report)
-            reference.agent?.feed(.healthReported(report))
-        }
+        let health = try health(instance, loop, reference)
         let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.agentSession)
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
@@ -107,6 +101,18 @@ extension Service {
         try PostgresPoller(
             instance: instance, tell: { text in loop.post { to.agent?.tell(.note, .notice, text) } },
             publish: { report in loop.post { to.agent?.feed(.postgresReported(report)) } })
+    }
+
+    private func health(_ instance: PostgresInstance, _ loop: EventLoop, _ to: AgentReference) throws
+        -> HealthWatch
+    {
+        HealthWatch(
+            loop: loop, connection: try ConnectionProbe(instance: instance),
+            storage: try StorageProbe(instance: instance)
+        ) { report in
+            to.agent?.publisher.note(report)
+            to.agent?.feed(.healthReported(report))
+        }
     }
 
     private func sampling(_ loop: EventLoop, _ poller: PostgresPoller, _ to: AgentReference) -> Sampling {
