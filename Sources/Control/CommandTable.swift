@@ -84,7 +84,10 @@ public struct CommandEntry: Hashable, Sendable {
     public var name: String { id.rawValue }
 
     /// Whether a request may carry an argument of that name.
-    public func takes(_ argument: String) -> Bool { flag(argument) != nil || operand?.key == argument }
+    public func takes(_ argument: String) -> Bool {
+        flag(argument) != nil || operand?.key == argument
+            || CommandTable.drawnArguments[id]?.contains(argument) == true
+    }
 
     /// The table's flags and the common ones.
     public func flag(_ name: String) -> CommandFlag? {

@@ -137,7 +137,11 @@ struct CommandTableTests {
 
     @Test func onlyLookingIsOpenToEverybody() {
         let open = CommandTable.all.filter(\.isReadOnly).map(\.name)
-        #expect(open == ["status", "explain", "member list", "config show", "url", "events", "doctor"])
+        #expect(
+            open == [
+                "status", "explain", "member list", "config show", "access show", "access check", "url",
+                "events", "doctor",
+            ])
         #expect(CommandTable.all.allSatisfy { !$0.isReadOnly || $0.place == .agent })
     }
 }

@@ -214,7 +214,11 @@ import Testing
             synchronousStandbys: .placeholder,
             memberAddresses: ["10.0.0.1", "127.0.0.2", "fd00::1", "pg3.internal"], slots: [],
             credentials: Instance.credentials, lease: .seconds(5), isPrimary: false, timeline: 1)
-        try expectSnapshot(AccessRules.hbaText(configuration), at: "Snapshots/pg_hba.conf")
+        let instance = PostgresInstance(
+            dataDirectory: "", binDirectory: "", runtimeDirectory: "", socketDirectory: "", port: 5433,
+            listenAddresses: "", clusterName: "", adminRole: "")
+        let login = ReplicationLogin(configuration, instance)
+        try expectSnapshot(AccessRules.hbaText(configuration, login), at: "Snapshots/pg_hba.conf")
     }
 
     @Test func applicationNameAndProgressAreRead() {

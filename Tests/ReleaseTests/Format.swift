@@ -25,6 +25,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "finding", type: Finding.self),
         Format(name: "settings-wish", type: SettingsProposal.self),
         Format(name: "settings-trial", type: SettingsTrial.self),
+        Format(name: "access-trial", type: AccessTrial.self),
         Format(name: "member-setting", type: MemberSetting.self),
     ]
 

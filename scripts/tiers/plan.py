@@ -55,6 +55,7 @@ SLOW_CLUSTERS = (
     "^ClusterTests.*/CancelTests/everyKind",
     "/BrokenPostgresTests/(brokenData|replayFails)",
     "/TruthTests/(sizes|noRoom)",
+    "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
 )
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)

@@ -63,9 +63,12 @@ final class Doctor {
         let conclude = { (found: [Finding]?) in
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
         }
+        let secret: @Sendable () -> [Finding] = { [document = node.document] in
+            SecretFiles(configuration).findings(document, node: name)
+        }
         do {
             try worker.submit(
-                { Doctor.slowFindings(configuration, members) },
+                { Doctor.slowFindings(configuration, members) + secret() },
                 until: BootClock.now() + Doctor.timeout.nanoseconds, then: conclude)
         } catch { conclude(nil) }
     }

@@ -74,6 +74,8 @@ struct LinkFindings {
         case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .namesAnother:
             "give both nodes the same cluster_secret_file, or certificates of one authority, and restart "
                 + "matriarchd"
+        case .retiredSecret, .ownSecretRetired:
+            "copy a member's rotated secret to the node that has the old one, and restart matriarchd there"
         case .revoked: "stop matriarchd there, or give it a certificate with a new key and let it join again"
         case .otherCluster, .ownName, .otherName, .otherVersions, .malformed, .tooManyLinks, .refusedByPeer:
             "fix that on either node and restart matriarchd, or point peers elsewhere"

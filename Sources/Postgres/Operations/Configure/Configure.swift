@@ -19,6 +19,7 @@ struct Configure {
         }
         if !inRecovery {
             let lsn = try SyncCommit(context: context).bringPrimary(configuration, session)
+            try AccessRules.finish(configuration, in: context)
             try Roles(context: context).bringRoles(session, configuration.credentials)
             tryToBringSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
@@ -29,6 +30,7 @@ struct Configure {
             return .secured(at: lsn)
         }
         try bringStandby(session, in: context)
+        try AccessRules.finish(configuration, in: context)
         tryToBringSlots(session, configuration.slots, in: context)
         let kept = try KeptPasswords(configuration.credentials, session, until: context.deadline)
         if !context.verified.holds(kept) {

@@ -57,10 +57,11 @@ struct SettingsReload {
         }
     }
 
-    /// Errors in pg_hba leave the old rules in force.
+    /// Errors in pg_hba leave the old rules in force. A line with a type was loaded, like `hostssl` while
+    /// `ssl` is off, which has an error too.
     func checkFiles(_ session: Session) throws {
         let wrong = try session.query(
-            "select line_number, error from pg_hba_file_rules where error is not null limit 1",
+            "select line_number, error from pg_hba_file_rules where type is null limit 1",
             until: context.deadline)
         if let row = wrong.first {
             throw PostgresError.refused(

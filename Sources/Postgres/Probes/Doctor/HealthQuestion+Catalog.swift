@@ -59,12 +59,19 @@ extension HealthQuestion {
 
     static let logins = [oldPasswords, closedRoles, foreignRoles, closedDatabases, invalidDatabases]
 
+    /// The operator's access rules that need no SCRAM password.
+    private static let otherMethods = """
+        select from pg_hba_file_rules where auth_method not in ('scram-sha-256', 'reject')
+               and not coalesce(options && '{map=matriarch,map=members}', false)
+        """
+
     private static let oldPasswords = HealthQuestion(
         subject: "logins", severity: .warning,
         statement: """
             select 'role ' || rolname || ' can''t log in: its password is md5, and logins use SCRAM',
                    'in psql: \\password ' || quote_ident(rolname)
             from pg_authid where \(onPrimary) and rolcanlogin and rolpassword like 'md5%'
+                 and not exists (\(otherMethods))
             order by rolname limit 20
             """)
 
@@ -74,7 +81,8 @@ extension HealthQuestion {
             select 'role ' || rolname || ' can''t log in: ' || why,
                    'alter role ' || quote_ident(rolname) || way
             from pg_authid, lateral (values
-                (rolpassword is null, 'it has no password', $$ password '…'$$),
+                (rolpassword is null and not exists (\(otherMethods)), 'it has no password',
+                 $$ password '…'$$),
                 (rolvaliduntil < now(), 'its password has expired', $$ valid until 'infinity'$$),
                 (rolconnlimit = 0 and not rolsuper, 'its connection limit is 0', ' connection limit -1')
             ) obstacle (applies, why, way)
