@@ -91,6 +91,22 @@ private func readClient(_ bytes: [UInt8]) {
     opening.takeFromClient(bytes)
     opening.takeFromServer(bytes)
     _ = Message(String(decoding: bytes, as: UTF8.self))
+    readHop(bytes)
+}
+
+/// As a header, and as the text in one: no fuzzer guesses a signature.
+private func readHop(_ bytes: [UInt8]) {
+    let (nonce, keys) = ([UInt8](repeating: 1, count: HopRequest.nonceLength), [HopSettings.Key(hex: "00")])
+    if case .header(_, let length) = HopHeader.parse(bytes, nonce: nonce, keys: keys) {
+        precondition(length <= bytes.count)
+    }
+    let text = String(decoding: bytes, as: UTF8.self)
+    if let header = HopHeader(Fields(text)), let signed = header.bytes(nonce: nonce, keys: keys) {
+        precondition(HopHeader.parse(signed, nonce: nonce, keys: keys) != .incomplete)
+    }
+    _ = (try? ClientClasses(text))?.alias(of: .ipv4([10, 1, 2, 3], port: 1))
+    var login = LoginWatch(isEncrypted: false)
+    _ = login.take(bytes)
 }
 
 /// The first line is the path, the others are arguments.

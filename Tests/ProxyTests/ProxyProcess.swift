@@ -56,9 +56,14 @@ final class ProxyProcess {
 
     /// Gives an order as an agent of session 1.
     func route(_ backend: Backend, epoch: UInt64 = 1) throws {
+        try send(.directive(backend.directive(epoch: epoch)))
+    }
+
+    /// Gives any order as that agent.
+    func send(_ message: Message) throws {
         let orders = try orders ?? greet()
         self.orders = orders
-        try orders.send(Array(Message.directive(backend.directive(epoch: epoch)).text.utf8))
+        try orders.send(Array(message.text.utf8))
     }
 
     /// As the same agent.

@@ -19,13 +19,14 @@ final class RunningProxy {
 
     init(
         holdSeconds: Double = 20, holdLimit: Int = 1000, host: String = "127.0.0.1", port wanted: UInt16 = 0,
-        pooler: UInt16? = nil, introducesClients: Bool = false
+        pooler: UInt16? = nil, introducesClients: Bool = false, hasReadPort: Bool = true
     ) throws {
         directory = try TemporaryDirectory("proxy")
         loop = try EventLoop()
         var options = ProxyOptions(runtimeDirectory: directory.path)
         options.listenAddress = host
         options.ports = [.writes: wanted, .reads: 0]
+        if !hasReadPort { options.ports[.reads] = nil }
         options.holdTime = Int64(holdSeconds * 1e9)
         options.holdLimit = holdLimit
         options.socketDirectory = directory.path

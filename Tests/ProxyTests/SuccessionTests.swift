@@ -55,6 +55,34 @@ struct SuccessionTests {
         try waitUntil("all are gone") { try proxy.state().sessions == 0 }
     }
 
+    @Test func sessionsOverTwoProxiesGoOnWhenEitherIsReplaced() throws {
+        let first = try ProxyProcess(host: "127.77.0.13", port: 6000)
+        let last = try ProxyProcess(host: "127.77.0.14", port: 6000)
+        let backend = try Backend(host: "127.77.0.14")
+        try Hops.writeClasses(in: last.directory)
+        for (proxy, node) in [(first, "pg1"), (last, "pg2")] {
+            try proxy.send(.hop(Hops.settings(node, backend)))
+            try proxy.send(.directive(Hops.route(backend, proxy: backend.address.withPort(6000))))
+        }
+        var sessions: [(client: Wire, server: Wire)] = []
+        for proxy in [last, first] {
+            sessions.append(try first.session(backend))
+            try sessions[sessions.count - 1].server.send([1])
+            #expect(try sessions[sessions.count - 1].client.receive(1) == [1])
+            try replaceProgram(of: proxy)
+        }
+        // No agent has spoken since, so the keys have come through too.
+        sessions.append(try first.session(backend))
+        for (client, server) in sessions {
+            try client.send([2])
+            #expect(try server.receive(1) == [2])
+            #expect(Sockets.peerAddress(server.fd)?.isAlias == true)
+        }
+        let listed = try Hops.clients(in: last.directory)
+        #expect(Set(listed.map(\.client)) == Set(sessions.compactMap { Sockets.localAddress($0.client.fd) }))
+        #expect(listed.map(\.node) == ["pg1", "pg1", "pg1"])
+    }
+
     @Test func aProgramThatCanNotTakeOverIsLeftAlone() throws {
         let directory = try TemporaryDirectory("proxy")
         let program = directory.path + "/matriarch-proxy"
@@ -96,6 +124,7 @@ struct SuccessionTests {
         var pipe = Pipe(isBetweenCommands: true)
         (pipe.pending, pipe.isEnding) = ([9, 10], true)
         var other = SessionRecord(client: 6)
+        (other.peer, other.arrival) = (target.address, Arrival(node: "pg1", epoch: 3))
         other.server = .init(
             fd: 7, target: target, serverAddress: target.address, toServer: pipe,
             cancelHold: CancelHold(epoch: 3, underWay: 1, believedFrom: 88))

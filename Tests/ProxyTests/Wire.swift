@@ -12,11 +12,12 @@ final class Wire: @unchecked Sendable {
     init(fd: Int32) { self.fd = fd }
     deinit { close() }
 
-    static func connect(host: String = "127.0.0.1", port: UInt16) throws -> Wire {
+    static func connect(host: String = "127.0.0.1", port: UInt16, from source: String? = nil) throws -> Wire {
         guard let address = SocketAddress(host: host, port: port) else {
             throw Failure(description: "address")
         }
-        let wire = Wire(fd: try Sockets.connect(to: address))
+        let source = source.flatMap { SocketAddress(host: $0, port: 0) }
+        let wire = Wire(fd: try Sockets.connect(to: address, from: source))
         try wire.wait(POLLOUT)
         if let error = Sockets.connectionError(wire.fd, to: address) { throw error }
         return wire

@@ -23,7 +23,11 @@ struct ProxyBench {
     private struct Way {
         var name: String
         var door: Door
-        var process: Processes.Entry?
+        var processes: [Processes.Entry] = []
+
+        func processorSeconds() throws -> Double {
+            try processes.map(Footprint.processorSeconds).reduce(0, +)
+        }
     }
 
     private struct Load {
@@ -41,29 +45,66 @@ struct ProxyBench {
         let herd = try Herd(Herd.Options(nodes: 1, placement: .loopback))
         try herd.start()
         let node = try herd.primary()
+        try compare(Way(name: "ours", door: node.entrance, processes: [try node.process(.relay)]), in: herd)
+    }
+
+    /// With rules that name an address a client of another node passes two of our proxies, and one HAProxy.
+    func measureWithAddressRules() throws {
+        say("\nAnother node's 5432 with address rules, beside HAProxy and no proxy at all, in turn:")
+        ProcessUsage.raiseDescriptorLimit()
+        let herd = try Herd(Herd.Options(nodes: 2, placement: .loopback))
+        try herd.start()
+        try herd.until(herd.isWhole, within: Self.patience)
+        let primary = try herd.primary()
+        let other = herd.others(than: primary)[0]
+        let file = herd.directory + "/rules.conf"
+        let rules = "host all all 192.0.2.0/24 reject\nhost all all 127.0.0.0/8 scram-sha-256\n"
+        try herd.machine.write(rules, to: file)
+        var outcome = try primary.command("access", "set", file)
+        try herd.until("the rules are set", within: Self.patience) {
+            if outcome.status == 75 { outcome = try primary.command("access", "set", file) }
+            return outcome.status != 75
+        }
+        if outcome.status != 0 { throw LabError("access set: \(outcome.error)") }
+        let seen = try Session(other.entrance, within: .seconds(30)).value(
+            "select inet_client_addr() << '127.128.0.0/9'")
+        if seen != "t" { throw LabError("the session does not come from an alias") }
+        let proxies = [try other.process(.relay), try primary.process(.relay)]
+        try compare(Way(name: "ours", door: other.entrance, processes: proxies), in: herd)
+    }
+
+    private func compare(_ ours: Way, in herd: Herd) throws {
+        let node = try herd.primary()
         let haproxy = try HAProxy("    server postgres \(node.address):5433", before: herd)
         let ways = [
             Way(name: "direct", door: node.database),
-            Way(name: "HAProxy", door: haproxy.door, process: haproxy.process),
-            Way(name: "ours", door: node.entrance, process: try node.process(.relay)),
+            Way(name: "HAProxy", door: haproxy.door, processes: [haproxy.process]), ours,
         ]
+        let loads = loads.filter { wanted.isEmpty || $0.name.contains(wanted) }
         try PgBench.prepare(node.database, scale: 10)
         let session = try Session(node.database, within: .seconds(5))
-        let rows = "generate_series(1, \(Self.copyMegabytes * 1024))"
+        let megabytes = loads.contains { $0.name.contains("COPY") } ? Self.copyMegabytes : 0
+        let rows = "generate_series(1, \(megabytes * 1024))"
         try session.run(
             "create table big as select repeat('x', 1020) as text from \(rows)", within: Self.patience)
         try session.run("vacuum big", within: Self.patience)
         try session.run("create role bench superuser login password '\(Self.quickVerifier)'")
         try session.run("alter system set max_connections = \(Self.idleSessions + 100)")
-        let restart = try node.command("restart", node.name)
-        if restart.status != 0 { throw LabError("restart: \(restart.error)") }
-        try herd.until(herd.isWhole, within: Self.patience)
+        // A standby stops replaying when the primary allows more connections than it does.
+        for standby in herd.others(than: node) {
+            try Session(standby.database, within: .seconds(5)).run(
+                "alter system set max_connections = \(Self.idleSessions + 100)")
+        }
+        for member in herd.others(than: node) + [node] {
+            let restart = try member.command("restart", member.name)
+            if restart.status != 0 { throw LabError("restart: \(restart.error)") }
+            try herd.until(herd.isWhole, within: Self.patience)
+        }
+        if try herd.primary().name != node.name { throw LabError("the primary has moved") }
         var table = Table([
             "", "direct", "HAProxy", "ours", "ours : HAProxy", "processor: HAProxy", "ours", "ours : HAProxy",
         ])
-        for load in loads where wanted.isEmpty || load.name.contains(wanted) {
-            table.add(try row(load, ways))
-        }
+        for load in loads { table.add(try row(load, ways)) }
         say(table.text)
         for way in ways.dropFirst() { try measureIdle(way) }
         try herd.destroy()
@@ -113,9 +154,9 @@ struct ProxyBench {
         for round in 0..<load.rounds {
             // Nobody is always first.
             for place in ways.indices.map({ ($0 + round) % ways.count }) {
-                let before = try ways[place].process.map(Footprint.processorSeconds) ?? 0
+                let before = try ways[place].processorSeconds()
                 let (figure, work) = try load.measure(ways[place].door)
-                let after = try ways[place].process.map(Footprint.processorSeconds) ?? 0
+                let after = try ways[place].processorSeconds()
                 figures[place].append(figure)
                 costs[place].append((after - before) / work * 1e6)
             }
@@ -139,10 +180,10 @@ struct ProxyBench {
     }
 
     private func measureIdle(_ way: Way) throws {
-        guard let process = way.process else { return }
-        let before = try Footprint.proportionalBytes(process)
+        let footprint = { try way.processes.map { Int(try Footprint.proportionalBytes($0)) }.reduce(0, +) }
+        let before = try footprint()
         let sessions = try (0..<Self.idleSessions).map { _ in try Session(way.door, within: .seconds(30)) }
-        let bytes = try Footprint.proportionalBytes(process) - before
+        let bytes = try footprint() - before
         let each = (Double(bytes) / Double(sessions.count) / 1024).rounded(toPlaces: 1)
         say("  \(way.name): \(each) kB for each of \(sessions.count) idle sessions")
     }

@@ -29,6 +29,25 @@ public final class ClientFinder {
         }
     }
 
+    /// A client's session.
+    public struct Backend: Hashable, Sendable {
+        public let pid: Int32
+        public let user: String
+        public let database: String
+        public let application: String
+        public let state: String
+        public let usesTLS: Bool
+        /// Nil on the unix socket.
+        public let client: SocketAddress?
+    }
+
+    /// Lists the clients' sessions in the order of their processes, without those of the agent.
+    ///
+    /// - Parameter found: called on the loop; with nil when Postgres does not answer in time.
+    public func list(after process: Int32, limit: Int, _ found: @escaping ([Backend]?) -> Void) {
+        run({ line throws(PostgresError) in try line.backends(after: process, limit: limit) }, found)
+    }
+
     /// Runs `job` on the worker's thread.
     ///
     /// - Parameter done: called on the loop; with nil when Postgres does not answer in time.
@@ -45,13 +64,13 @@ public final class ClientFinder {
                 case .success(let answer): done(answer)
                 case .failure(let error):
                     complaint.say(
-                        "the session of a cancel request can't be looked up", [("error", error.description)])
+                        "a client's session can't be looked up", [("error", error.description)])
                     done(nil)
                 }
             }
         } catch {
             complaint.say(
-                "the lookup for a cancel request could not be queued", [("error", error.description)])
+                "the lookup of a client's session could not be queued", [("error", error.description)])
             done(nil)
         }
         if let hangUp { loop.cancel(hangUp) }
@@ -69,13 +88,30 @@ public final class ClientFinder {
             select host(client_addr), client_port from pg_stat_activity where pid = $1
             """
 
+        private static let listing = """
+            select host(client_addr), client_port, pid, usename, datname, application_name, state, ssl
+            from pg_stat_activity left join pg_stat_ssl using (pid)
+            where backend_type = 'client backend' and pid > $1
+                and usename is not null and (usename <> session_user or client_addr is not null)
+            order by pid limit $2
+            """
+
         private let instance: PostgresInstance
         private var session: Session?
 
         init(_ instance: PostgresInstance) { self.instance = instance }
 
         func client(of process: Int32) throws(PostgresError) -> SocketAddress? {
-            Self.client(in: try query(Self.question, ["\(process)"]))
+            try query(Self.question, ["\(process)"]).first.flatMap(Self.client)
+        }
+
+        func backends(after process: Int32, limit: Int) throws(PostgresError) -> [Backend] {
+            try query(Self.listing, ["\(process)", "\(limit)"]).cells.map { row in
+                Backend(
+                    pid: row[2].flatMap { Int32($0) } ?? 0, user: row[3] ?? "", database: row[4] ?? "",
+                    application: row[5] ?? "", state: row[6] ?? "", usesTLS: row[7] == "t",
+                    client: Self.client(in: row))
+            }
         }
 
         func query(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
@@ -91,8 +127,8 @@ public final class ClientFinder {
 
         func hangUp() { session = nil }
 
-        private static func client(in rows: Session.Rows) -> SocketAddress? {
-            guard let row = rows.first, let host = row[0], let port = row[1].flatMap({ UInt16($0) }) else {
+        private static func client(in row: [String?]) -> SocketAddress? {
+            guard let host = row[0], let port = row[1].flatMap({ UInt16($0) }) else {
                 return nil
             }
             return SocketAddress(host: host, port: port)

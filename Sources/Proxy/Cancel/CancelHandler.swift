@@ -21,8 +21,8 @@ final class CancelHandler: @unchecked Sendable {
     enum Verdict: Sendable {
         /// The cancel goes to the server. It means the session with this connection.
         case server(ServerConnection)
-        /// The session that it means runs through the proxy of that machine.
-        case proxy(host: String)
+        /// The session that it means runs through the proxy of the machine that has this address.
+        case proxy(of: SocketAddress)
         case nowhere
     }
 
@@ -121,7 +121,7 @@ final class CancelHandler: @unchecked Sendable {
         guard let worker = left.first else {
             // A cancel is passed on only once, because the machine that the server sees must have the session
             // itself.
-            let verdict = cancel.request.isPassedOn ? Verdict.nowhere : .proxy(host: connection.client.host)
+            let verdict = cancel.request.isPassedOn ? Verdict.nowhere : .proxy(of: connection.client)
             return cancel.worker.decide(cancel.session, verdict)
         }
         worker.beginCancelHold(connection, epoch: cancel.primary.epoch) { [self] isFound in

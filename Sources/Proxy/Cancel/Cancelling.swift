@@ -5,7 +5,8 @@ extension Session {
     func cancel(_ request: CancelRequest) {
         wantClient([])
         received = CancelRequest.packet(received, passedOn: false)
-        cancelling = worker.cancellable
+        // Another proxy passes on only what is meant for the primary.
+        cancelling = request.isPassedOn ? worker.openPrimary.map { [$0] } ?? [] : worker.cancellable
         cancelNext(request)
     }
 
@@ -39,10 +40,11 @@ extension Session {
         case .server(let connection):
             cancelled = connection
             connect(to: target.address)
-        case .proxy(let host):
+        case .proxy(let client):
             received = CancelRequest.packet(received, passedOn: true)
-            guard let port = worker.options.ports[.writes], let proxy = SocketAddress(host: host, port: port)
-            else { return end() }
+            // A session that comes from an alias belongs to the proxy beside the primary.
+            let last = client.isAlias ? worker.primaryRoute?.proxy : nil
+            guard let proxy = last ?? worker.options.ports[.writes].map(client.withPort) else { return end() }
             connect(to: proxy)
         }
     }

@@ -70,9 +70,13 @@ final class EncryptedCancel: @unchecked Sendable {
         let request = HoldRequest(epoch: primary.epoch, mark: mark)
         hold = ReplyHold(cancelHandler: cancelHandler, primary: primary, mark: mark)
         hold?.begin { count(isSafe: true) }
+        let hasAliases = clientHosts?.contains { SocketAddress(host: $0, port: 0)?.isAlias == true } ?? true
         peers = addresses.map { address in
             // The sessions of a proxy on a loopback address come from 127.0.0.1, whichever address it has.
-            let hasSessions = address.isLoopback || clientHosts?.contains(address.host) ?? true
+            // Those that come from an alias belong to the proxy beside the primary.
+            let hasSessions =
+                address.isLoopback || hasAliases && address.host == primary.address.host
+                || clientHosts?.contains(address.host) ?? true
             return PeerHold(request, to: address, cancelHandler: cancelHandler) { answer in
                 count(isSafe: answer == .holding || answer == .absent && !hasSessions)
             }

@@ -56,7 +56,7 @@ extension Session {
     private func decideAtStandby(isKnownStandby: Bool) {
         guard let gate else { return }
         // This node's agent names its own server as the primary before any client of 5432 gets there.
-        let isLocal = server.flatMap { Sockets.localAddress($0.fd) }?.host == serverAddress?.host
+        let isLocal = leg == .alias || seenAs?.host == serverAddress?.host
         let harmless: TLSOpening.Finding = isLocal ? .possibleCancel : .likelyLogin
         if isKnownStandby || gate.tls.finding <= harmless { return }
         toServer.isHeld = true

@@ -4,20 +4,26 @@ internal import Platform
 protocol ControlSocketDelegate: AnyObject {
     /// A new directive takes effect.
     func take(_ directive: ProxyDirective, for purpose: ProxyPurpose)
+    func take(_ settings: HopSettings?)
     func state(of directive: ProxyDirective) -> ProxyState
+    func listClients(_ done: @escaping ([ProxiedClient]) -> Void)
 }
 
 /// The socket on which agents send directives: a unix socket with one line per packet, for our own user and
 /// root.
 ///
-/// Only the directives of the agent with the newest session count. Any other peer may only ask for the state.
+/// Only the directives of the agent with the newest session count. Any other peer may only ask for the state
+/// and the clients.
 final class ControlSocket {
     private let listener: Int32
     private let path: String
     private let loop: EventLoop
     private unowned let delegate: any ControlSocketDelegate
     private var book = DirectiveBook()
+    private var hopSettings: HopSettings?
     private var connections: Set<Int32> = []
+    /// The list of clients that each connection is reading.
+    private var listings: [Int32: [ProxiedClient]] = [:]
     /// The connection whose directives count.
     private var agent: Int32?
     private var questions: [UInt64: (ProxyAnswer?) -> Void] = [:]
@@ -42,7 +48,7 @@ final class ControlSocket {
         self.listener = listener
         do {
             try loop.watch(listener, .read) { [unowned self] _ in accept() }
-            if let upgradeState { book = upgradeState.book }
+            if let upgradeState { (book, hopSettings) = (upgradeState.book, upgradeState.hopSettings) }
             if let agent = upgradeState?.agent {
                 try admit(agent)
                 self.agent = agent
@@ -54,7 +60,7 @@ final class ControlSocket {
     }
 
     var upgradeState: UpgradeState.Control {
-        UpgradeState.Control(listener: listener, agent: agent, book: book)
+        UpgradeState.Control(listener: listener, agent: agent, book: book, hopSettings: hopSettings)
     }
 
     func stop() {
@@ -112,6 +118,7 @@ final class ControlSocket {
         loop.unwatch(fd)
         close(fd)
         connections.remove(fd)
+        listings[fd] = nil
         if agent == fd { agent = nil }
     }
 
@@ -136,11 +143,26 @@ final class ControlSocket {
         case .hello(let session, let cluster): welcome(fd, session, cluster)
         case .directive(let directive) where fd == agent: take(directive, from: fd)
         case .readDirective(let directive) where fd == agent: delegate.take(directive, for: .reads)
-        case .directive, .readDirective:
+        case .hop(let settings) where fd == agent: take(settings)
+        case .askClients(let start): sendClients(from: start, to: fd)
+        case .directive, .readDirective, .hop:
             send(.refused("another agent gives the orders, or none has said hello"), to: fd)
         case .answer(let id, let answer) where fd == agent: questions.removeValue(forKey: id)?(answer)
-        case .welcome, .refused, .ignored, .state, .ask, .answer:
+        case .welcome, .refused, .ignored, .state, .clients, .ask, .answer:
             send(.refused("an answer was not asked for"), to: fd)
+        }
+    }
+
+    /// The question for the first page takes the list, from which all pages come.
+    private func sendClients(from start: Int, to fd: Int32) {
+        guard start == 0 else {
+            return send(.clients(ProxiedClient.page(of: listings[fd] ?? [], from: start)), to: fd)
+        }
+        listings[fd] = []
+        delegate.listClients { [weak self] all in
+            guard let self, listings[fd] != nil else { return }
+            listings[fd] = all
+            send(.clients(ProxiedClient.page(of: all, from: 0)), to: fd)
         }
     }
 
@@ -167,7 +189,13 @@ final class ControlSocket {
         case .accepted:
             if before.target != directive.target { Self.log(directive) }
             delegate.take(directive, for: .writes)
+            if case .route(let route) = directive, !route.keepsAddresses { take(nil) }
         }
+    }
+
+    private func take(_ settings: HopSettings?) {
+        if settings != hopSettings { delegate.take(settings) }
+        hopSettings = settings
     }
 
     private static func log(_ directive: ProxyDirective) {

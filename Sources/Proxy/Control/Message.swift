@@ -4,11 +4,14 @@ internal import Platform
 ///
 ///     hello <session> <cluster>          agent: from now on my directives count
 ///     route epoch= host= port= valid_until= cut_after=
+///     aliased route …                    Postgres must learn the clients' addresses
 ///     hold reason=<rest of the line>
+///     hop node= server= entry= keys=     see `HopSettings`
 ///     reads route … | reads hold …       the same for sessions that only read
 ///     ask <id> <question>                proxy: see `ProxyQuestion`
 ///     answer <id> <answer>               agent
 ///     state                              anybody: how are you?
+///     list <start>                       anybody; answered `clients <client> …`, at the end without any
 ///     welcome | refused <why> | ignored <why> | state key=value …
 enum Message: Equatable {
     case hello(session: UInt64, cluster: String)
@@ -16,6 +19,9 @@ enum Message: Equatable {
     case readDirective(ProxyDirective)
     case ask(id: UInt64, ProxyQuestion)
     case answer(id: UInt64, ProxyAnswer)
+    case hop(HopSettings)
+    case askClients(from: Int)
+    case clients([ProxiedClient])
     case askState
     case welcome
     case refused(String)
@@ -41,6 +47,19 @@ enum Message: Equatable {
         case "route":
             guard let route = ProxyRoute(fields: Fields(rest)) else { return nil }
             self = .directive(.route(route))
+        // This is a verb and no field, so that a proxy of release 0.2 refuses the route and fails closed.
+        case "aliased":
+            let (second, fields) = Self.split(rest)
+            guard second == "route", var route = ProxyRoute(fields: Fields(fields)) else { return nil }
+            route.keepsAddresses = true
+            self = .directive(.route(route))
+        case "hop":
+            guard let settings = HopSettings(fields: Fields(rest)) else { return nil }
+            self = .hop(settings)
+        case "list":
+            guard let start = Int(rest), start >= 0 else { return nil }
+            self = .askClients(from: start)
+        case "clients": self = .clients(rest.split(separator: " ").compactMap(ProxiedClient.init(word:)))
         case "hold":
             guard rest.hasPrefix("reason=") else { return nil }
             self = .directive(.hold(reason: String(rest.dropFirst("reason=".count))))
@@ -69,7 +88,10 @@ enum Message: Equatable {
     var text: String {
         switch self {
         case .hello(let session, let cluster): "hello \(session) \(cluster)"
-        case .directive(.route(let route)): "route \(route.text)"
+        case .directive(.route(let route)): "\(route.keepsAddresses ? "aliased " : "")route \(route.text)"
+        case .hop(let settings): "hop \(settings.text)"
+        case .askClients(let start): "list \(start)"
+        case .clients(let clients): (["clients"] + clients.map(\.word)).joined(separator: " ")
         case .directive(.hold(let reason)): "hold reason=\(Self.shortened(reason))"
         case .readDirective(let directive): "reads \(Message.directive(directive).text)"
         case .ask(let id, let question): "ask \(id) \(question.text)"
@@ -132,6 +154,7 @@ extension ProxyRoute {
         let target = ProxyTarget(epoch: epoch, address: address)
         self.init(target: target, validUntil: validUntil, cutAfter: cutAfter)
         (clusterID, replicationRole) = (fields["cluster_id"], fields["replication_role"])
+        (member, proxy) = (fields["member"], fields["proxy"].flatMap { SocketAddress($0) })
         others = (fields["others"] ?? "").split(separator: ",").compactMap { SocketAddress(String($0)) }
         peerProxies = fields["proxies"]?.split(separator: ",").compactMap { SocketAddress(String($0)) }
     }
@@ -140,6 +163,8 @@ extension ProxyRoute {
         let address = "host=\(target.address.host) port=\(target.address.port ?? 0)"
         var text = "epoch=\(target.epoch) \(address) valid_until=\(validUntil) cut_after=\(cutAfter)"
         if let clusterID { text += " cluster_id=\(clusterID)" }
+        if let member { text += " member=\(member)" }
+        if let proxy { text += " proxy=\(proxy)" }
         let others = others.prefix(Message.othersLimit).map { "\($0)" }
         if !others.isEmpty { text += " others=\(others.joined(separator: ","))" }
         // A partial list would leave sessions unprotected. Without any list the proxy takes the careful way.

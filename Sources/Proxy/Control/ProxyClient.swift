@@ -30,8 +30,17 @@ public final class ProxyClient {
     private var connections = 0
     private var timer: TimerID?
     private var directives: [ProxyPurpose: ProxyDirective] = [:]
-    /// What is to be sent: the greeting, then the newest directives, then answers, then questions.
+    /// These go out before each directive, since a proxy that has replaced one of release 0.2 lacks them.
+    public var hopSettings: HopSettings? {
+        didSet {
+            guard hopSettings != oldValue else { return }
+            mustSendSettings = true
+            flush()
+        }
+    }
+    /// What is to be sent: the greeting, the settings, the newest directives, then answers, then questions.
     private var mustGreet = false
+    private var mustSendSettings = false
     private var unsentDirectives: Set<ProxyPurpose> = []
     private var answers: [Message] = []
     private var questions: [(ProxyState?) -> Void] = []
@@ -63,6 +72,7 @@ public final class ProxyClient {
     public func send(_ directive: ProxyDirective, for purpose: ProxyPurpose = .writes) {
         directives[purpose] = directive
         unsentDirectives.insert(purpose)
+        mustSendSettings = true
         flush()
     }
 
@@ -99,7 +109,7 @@ public final class ProxyClient {
         } catch {
             return lost("\(error)")
         }
-        mustGreet = true
+        (mustGreet, mustSendSettings) = (true, true)
         unsentDirectives = Set(directives.keys)
     }
 
@@ -157,6 +167,10 @@ public final class ProxyClient {
         case .welcome:
             isConnected = true
             tell(.connected)
+        // A proxy repeats what it does not understand, and the settings hold keys.
+        case .refused(let why) where why.hasPrefix("not understood: ") && hopSettings != nil:
+            tell(.refused("it is too old for access rules that depend on addresses: restart it"))
+        case .refused(let why) where why.hasPrefix("not understood: hop "): break
         case .refused(let why), .ignored(let why): tell(.refused(why))
         case .state(let state):
             if !questions.isEmpty { questions.removeFirst()(state) }
@@ -166,7 +180,7 @@ public final class ProxyClient {
                 // A restarted proxy may ask under the same number, and must not get an old answer.
                 if self?.connections == asked { self?.answer(id, answer) }
             }
-        case .hello, .directive, .readDirective, .askState, .answer, nil:
+        case .hello, .directive, .readDirective, .hop, .askClients, .clients, .askState, .answer, nil:
             lost("the proxy sent a message that this agent does not understand")
         }
     }
@@ -191,6 +205,7 @@ public final class ProxyClient {
 
     private var nextMessage: Message? {
         if mustGreet { return greeting }
+        if mustSendSettings, let hopSettings { return .hop(hopSettings) }
         if unsentDirectives.contains(.writes), let directive = directives[.writes] {
             return .directive(directive)
         }
@@ -204,6 +219,7 @@ public final class ProxyClient {
     private func sent(_ message: Message) {
         switch message {
         case .hello: mustGreet = false
+        case .hop: mustSendSettings = false
         case .directive: unsentDirectives.remove(.writes)
         case .readDirective: unsentDirectives.remove(.reads)
         case .answer: answers.removeFirst()

@@ -33,6 +33,12 @@ public struct ProxyRoute: Hashable, Sendable {
     /// The other members' proxies, which hold back replies while a cancel inside TLS is on its way. Nil when
     /// this node's agent or the primary's is of release 0.2 and must not be asked the questions for that.
     public var peerProxies: [SocketAddress]?
+    /// The access rules depend on addresses, so a session must reach Postgres from its client's alias.
+    public var keepsAddresses = false
+    /// The member that has the target.
+    public var member: String?
+    /// That member's proxy; nil when it is this one or is turned off.
+    public var proxy: SocketAddress?
 
     public init(target: ProxyTarget, validUntil: Int64, cutAfter: Int64) {
         self.target = target

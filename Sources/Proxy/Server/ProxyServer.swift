@@ -59,6 +59,10 @@ public final class ProxyServer {
                 listenerGroups[.port(purpose)] = ListenerGroup(
                     listeners: try inherited ?? Self.listen(options.listenAddress, port))
             }
+            // Other proxies may bring clients of a port that is turned off here.
+            for purpose in ProxyPurpose.allCases where options.ports[purpose] == nil {
+                listenerGroups[.port(purpose)] = ListenerGroup()
+            }
             if options.socketDirectory != nil, options.ports[.writes] != nil {
                 listenerGroups[.socket] = ListenerGroup()
             }
@@ -103,7 +107,7 @@ public final class ProxyServer {
         let purpose = entrance.purpose
         for number in 1...(entrance == .port(.writes) ? options.threads : 1) {
             let worker = try Worker(
-                for: purpose, options: options, counters: counters, cancelHandler: cancelHandler,
+                at: entrance, options: options, counters: counters, cancelHandler: cancelHandler,
                 directive: DirectiveBook().directive)
             let name = entrance == .socket ? "socket" : "\(purpose) \(number)"
             let thread = try Thread.start(name: name, stackBytes: Limit.workerStackBytes) {
@@ -177,19 +181,19 @@ public final class ProxyServer {
                 return pause("\(sessionLimit) sessions are open, as many as the limit of descriptors allows")
             }
             do {
-                guard let (client, _) = try Sockets.accept(listener) else { return }
-                handOver(client, entrance)
+                guard let (client, peer) = try Sockets.accept(listener) else { return }
+                handOver(client, from: peer, entrance)
             } catch {
                 return pause("\(error)")
             }
         }
     }
 
-    private func handOver(_ client: Int32, _ entrance: Entrance) {
+    private func handOver(_ client: Int32, from peer: SocketAddress?, _ entrance: Entrance) {
         guard var group = listenerGroups[entrance] else { return }
         counters.sessions.add(1, ordering: .relaxed)
         counters.accepted.add(1, ordering: .relaxed)
-        group.workers[group.nextWorker].worker.adopt(client)
+        group.workers[group.nextWorker].worker.adopt(client, from: peer)
         group.nextWorker = (group.nextWorker + 1) % group.workers.count
         listenerGroups[entrance] = group
     }
@@ -277,6 +281,7 @@ extension ProxyServer {
     /// Resumes after a re-exec. The directives come first, since sessions are cut when none leads to their
     /// server.
     private func goOn(_ upgradeState: UpgradeState) {
+        take(upgradeState.control.hopSettings)
         take(upgradeState.control.book.directive, for: .writes)
         take(upgradeState.readDirective, for: .reads)
         counters.sessions.store(upgradeState.sessions.count, ordering: .relaxed)
@@ -294,6 +299,17 @@ extension ProxyServer: ControlSocketDelegate {
         for (worker, _) in listenerGroups[.port(.reads)]?.workers ?? [] { worker.notePrimary(directive) }
     }
 
+    func take(_ settings: HopSettings?) {
+        for worker in workers { worker.take(settings) }
+    }
+
+    func listClients(_ done: @escaping ([ProxiedClient]) -> Void) {
+        let workers = workers
+        FanIn<[ProxiedClient]>.run(workers.count, on: loop, { workers[$0].listClients($1) }) {
+            done(Array($0.joined()))
+        }
+    }
+
     func state(of directive: ProxyDirective) -> ProxyState {
         var state = ProxyState()
         let now = BootClock.now()
@@ -305,7 +321,9 @@ extension ProxyServer: ControlSocketDelegate {
             state.validForMilliseconds = max(0, (route.validUntil - now + 999_999) / 1_000_000)
         }
         if directive.target(forNewSessionsAt: now) == nil { state.holdReason = directive.holdReason(at: now) }
-        if case .route(let route) = listenerGroups[.port(.reads)]?.directive, now < route.validUntil {
+        if case .route(let route) = listenerGroups[.port(.reads)]?.directive, now < route.validUntil,
+            options.ports[.reads] != nil
+        {
             state.readHost = route.target.address.host
             state.readPort = route.target.address.port
         }

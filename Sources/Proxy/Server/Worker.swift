@@ -14,6 +14,7 @@ final class Worker: @unchecked Sendable {
     let traffic = Traffic()
     let options: ProxyOptions
     let cancelHandler: CancelHandler
+    let entrance: Entrance
     let purpose: ProxyPurpose
     /// All sessions share this buffer. A session writes or keeps what one read brought before the next read.
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Limit.chunkBytes, alignment: 4096)
@@ -23,6 +24,10 @@ final class Worker: @unchecked Sendable {
     private var primary = DirectiveBook().directive
     /// The replication role of the newest route. No session is connected before there was a route.
     private(set) var replicationRole: String?
+    private(set) var hopSettings: HopSettings?
+    var classes: ClientClassFile
+    /// Why the last attempt to connect failed.
+    private var obstacle = ""
     /// The primary is named but refuses or does not answer: one session at a time tries, the rest wait.
     private(set) var isFailing = false
     private(set) var sessions: [UInt64: Session] = [:]
@@ -38,6 +43,8 @@ final class Worker: @unchecked Sendable {
     private var prober: UInt64?
     private var connectComplaint = Complaint()
     private var refusalComplaint = Complaint()
+    private var headerComplaint = Complaint()
+    private var failedLogins = FailedLogins()
     /// The sessions whose held reply waits for replication: those that the pending question covers, and those
     /// that came later.
     private var unreplicated: (asked: [Unreplicated], next: [Unreplicated]) = ([], [])
@@ -45,11 +52,12 @@ final class Worker: @unchecked Sendable {
     private var replicationComplaint = Complaint()
 
     init(
-        for purpose: ProxyPurpose, options: ProxyOptions, counters: Counters, cancelHandler: CancelHandler,
+        at entrance: Entrance, options: ProxyOptions, counters: Counters, cancelHandler: CancelHandler,
         directive: ProxyDirective
     ) throws(SystemError) {
         loop = try EventLoop()
-        self.purpose = purpose
+        (self.entrance, purpose) = (entrance, entrance.purpose)
+        classes = ClientClassFile(in: options.runtimeDirectory)
         self.options = options
         self.counters = counters
         self.cancelHandler = cancelHandler
@@ -61,10 +69,10 @@ final class Worker: @unchecked Sendable {
     // MARK: From other threads
 
     /// Takes over an accepted client; `counters.sessions` has been raised for it.
-    func adopt(_ client: Int32) {
+    func adopt(_ client: Int32, from peer: SocketAddress?) {
         loop.post { [self] in
             nextID += 1
-            let session = Session(id: nextID, client: client, worker: self)
+            let session = Session(id: nextID, client: client, peer: peer, worker: self)
             sessions[nextID] = session
             armSweep()
             session.start()
@@ -73,6 +81,10 @@ final class Worker: @unchecked Sendable {
 
     func take(_ directive: ProxyDirective) {
         loop.post { [self] in apply(directive) }
+    }
+
+    func take(_ settings: HopSettings?) {
+        loop.post { [self] in hopSettings = settings }
     }
 
     /// Calls `done` on the worker's thread with whether all sessions can be packed now.
@@ -97,7 +109,8 @@ final class Worker: @unchecked Sendable {
         loop.post { [self] in
             for record in records {
                 nextID += 1
-                let session = Session(id: nextID, client: record.client, worker: self)
+                let peer = record.peer ?? Sockets.peerAddress(record.client)
+                let session = Session(id: nextID, client: record.client, peer: peer, worker: self)
                 sessions[nextID] = session
                 armSweep()
                 session.goOn(record)
@@ -124,7 +137,7 @@ final class Worker: @unchecked Sendable {
         directive = new
         if case .route(let route) = new { replicationRole = route.replicationRole }
         if old.target != new.target {
-            isFailing = false
+            (isFailing, obstacle) = (false, "")
             leaveOtherTargets()
         }
         if purpose == .writes { armCut() }
@@ -135,7 +148,8 @@ final class Worker: @unchecked Sendable {
     /// answered.
     private func leaveOtherTargets() {
         var count = 0
-        for session in Array(sessions.values) where purpose == .writes || session.stage == .greeting {
+        for session in Array(sessions.values)
+        where purpose == .writes || session.stage == .greeting && session.arrival == nil {
             if let target = session.target, target != directive.target, session.leaveTarget() { count += 1 }
         }
         if count > 0 {
@@ -194,9 +208,18 @@ final class Worker: @unchecked Sendable {
         for id in ids { sessions[id]?.tryConnect() }
     }
 
-    func connectFailed(_ error: SystemError) {
-        connectComplaint.say("a server cannot be reached", [("error", "\(error)")])
-        isFailing = true
+    /// What a client is told when it has waited in vain.
+    var holdReason: String {
+        let now = BootClock.now()
+        guard case .route(let route) = directive, route.keepsAddresses, now < route.validUntil,
+            !obstacle.isEmpty
+        else { return directive.holdReason(at: now) }
+        return "the \(route.target.name) can't be reached with the client's address: \(obstacle)"
+    }
+
+    func connectFailed(_ error: String) {
+        connectComplaint.say("a server cannot be reached", [("error", error)])
+        (isFailing, obstacle) = (true, error)
         armRetry()
     }
 
@@ -240,12 +263,17 @@ final class Worker: @unchecked Sendable {
         if case .route(let route) = purpose == .writes ? directive : primary { route } else { nil }
     }
 
+    /// The primary, while it takes new sessions.
+    var openPrimary: ProxyTarget? {
+        (purpose == .writes ? directive : primary).target(forNewSessionsAt: BootClock.now())
+    }
+
     var peerProxies: [SocketAddress]? { primaryRoute?.peerProxies }
 
     /// The servers that a cancel could be for: first those that sessions here are with, the primary last.
     var cancellable: [ProxyTarget] {
         switch purpose {
-        case .writes: return directive.target(forNewSessionsAt: BootClock.now()).map { [$0] } ?? []
+        case .writes: return openPrimary.map { [$0] } ?? []
         case .reads:
             let here = Set(sessions.values.compactMap(\.target).compactMap(current))
             let elsewhere = directive.targets.compactMap(current).filter { !here.contains($0) }
@@ -257,8 +285,7 @@ final class Worker: @unchecked Sendable {
     ///
     /// - Returns: nil while nobody is known to be the primary, for then any of them may be about to.
     func current(_ target: ProxyTarget) -> ProxyTarget? {
-        let leading = purpose == .writes ? directive : primary
-        guard let primary = leading.target(forNewSessionsAt: BootClock.now()) else { return nil }
+        guard let primary = openPrimary else { return nil }
         return target.address == primary.address ? primary : target
     }
 
@@ -369,6 +396,24 @@ final class Worker: @unchecked Sendable {
     func refused(_ refusal: Refusal) {
         if let kind = refusal.kind { count(kind) }
         refusalComplaint.say("a client was refused", [("reason", refusal.message)])
+    }
+
+    func refusedHeader(from peer: SocketAddress?, _ why: String) {
+        count(.malformed)
+        headerComplaint.say(
+            "a connection that claims to be another proxy is refused",
+            [("from", peer?.word ?? "unknown"), ("reason", why)])
+    }
+
+    func loginFailed(from host: String, _ fields: Log.Fields) {
+        if failedLogins.isEmpty {
+            loop.at(BootClock.now() + FailedLogins.window) { [unowned self] in
+                for (client, count) in failedLogins.endWindow() {
+                    Log.warning("more logins failed", [("client", client), ("count", "\(count)")])
+                }
+            }
+        }
+        if failedLogins.admit(host) { Log.warning("a login failed", fields) }
     }
 
     func count(_ kind: RefusalKind) { counters.refused.withLock { $0[kind, default: 0] += 1 } }

@@ -39,7 +39,7 @@ extension Session {
     var isPooled: Bool {
         // A cancel that another proxy passed on is for the session of a pooler, or of a client beside it.
         if case .cancel(let request) = packet, request.isPassedOn { return false }
-        return worker.purpose == .writes && worker.options.poolerPort != nil
+        return worker.purpose == .writes && worker.options.poolerPort != nil && arrival == nil
     }
 
     func pooler(beside target: ProxyTarget) -> SocketAddress? {

@@ -5,6 +5,7 @@ extension Session {
     func refuse(_ refusal: Refusal) {
         release()
         closeServer()
+        acceptArrival()
         worker.refused(refusal)
         stage = .refusing(refusal)
         setTimer(BootClock.now() + Limit.refusing) { $0.end() }

@@ -162,11 +162,12 @@ extension Session {
         if ready.contains(.write), toServer.isBlocked { outcome = toServer.flush(to: server.fd) }
         if outcome == .goOn, ready.contains(.read), server.interest.contains(.read) {
             (toServer.streak, toServer.isResting) = (0, false)
-            toClient.isHeld = mustHoldReplies || gate != nil
+            toClient.isHeld = mustHoldReplies || gate != nil || login != nil
             outcome = toClient.move(
                 from: server.fd, to: client.fd, through: worker.buffer, count: worker.traffic.toClient)
             if toClient.isHeld {
                 gateServerBytes()
+                watchLogin()
                 toClient.isHeld = mustHoldReplies && toClient.isBlocked
                 if toClient.isHeld { holdBack() }
                 if outcome == .goOn { outcome = toClient.flush(to: client.fd) }

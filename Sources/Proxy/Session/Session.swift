@@ -26,6 +26,10 @@ final class Session {
         /// There is a packet to send and no server to send it to.
         case waiting
         case connecting
+        /// The proxy beside the server is being told who the client is.
+        case introducing
+        /// The client is another proxy, whose header is awaited.
+        case challenged(nonce: [UInt8])
         /// The server has a request for encryption, its one byte of answer is awaited.
         case negotiating
         /// The server has a plain client's first packet, and neither of the two has said more.
@@ -40,10 +44,16 @@ final class Session {
     let id: UInt64
     unowned let worker: Worker
     var client: Endpoint
+    /// Where the client truly comes from; nil when it was gone before that could be read.
+    var peer: SocketAddress?
+    var arrival: Arrival?
     var server: Endpoint?
+    var leg = Leg.direct
+    var introduction: Introduction?
+    var login: LoginWatch?
     var stage = Stage.startup
     /// The member that `server` stands for, and the address that is really connected, which may be a
-    /// pooler's.
+    /// pooler's or another proxy's.
     var target: ProxyTarget?
     var serverAddress: SocketAddress?
     /// Bytes of the client that no server has answered.
@@ -76,8 +86,10 @@ final class Session {
     var isWaiting: Bool { stage == .waiting }
     /// A part of the client's next packet is kept, and the rest is awaited.
     var isUnfinished: Bool {
-        if case .refusing = stage { return !received.isEmpty }
-        return stage == .startup && !received.isEmpty
+        switch stage {
+        case .startup, .refusing, .challenged: !received.isEmpty
+        default: false
+        }
     }
     var isUnanswered: Bool {
         Sockets.isUnanswered(client.fd, seconds: Limit.keepaliveSeconds)
@@ -85,8 +97,9 @@ final class Session {
                 == true
     }
 
-    init(id: UInt64, client: Int32, worker: Worker) {
+    init(id: UInt64, client: Int32, peer: SocketAddress?, worker: Worker) {
         self.id = id
+        self.peer = peer
         self.client = Endpoint(fd: client)
         self.worker = worker
     }
@@ -126,7 +139,7 @@ final class Session {
             sayFarewell()
             end()
             return true
-        case .connecting, .negotiating, .greeting:
+        case .connecting, .introducing, .negotiating, .greeting:
             closeServer()
             // This ends a cancel, because the session that it means is gone.
             hold()
@@ -134,7 +147,7 @@ final class Session {
         case .cancelling, .signalling:
             end()
             return false
-        case .startup, .waiting, .refusing, .leaving:
+        case .startup, .challenged, .waiting, .refusing, .leaving:
             closeServer()
             return false
         }
@@ -158,7 +171,8 @@ final class Session {
         case .leaving: discard()
         // A client may close when it has said what it wants cancelled.
         case .cancelling, .signalling: wantClient([])
-        case .startup, .waiting, .connecting, .negotiating, .refusing: readHandshake()
+        case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .refusing:
+            readHandshake()
         }
     }
 
@@ -178,7 +192,9 @@ final class Session {
         switch stage {
         case .startup: examineStartup()
         case .refusing(let refusal): answer(refusal)
-        case .cancelling, .signalling, .waiting, .connecting, .negotiating, .greeting, .relaying, .leaving:
+        case .challenged(let nonce): examineHeader(nonce: nonce)
+        case .cancelling, .signalling, .waiting, .connecting, .introducing, .negotiating, .greeting,
+            .relaying, .leaving:
             break
         }
     }
@@ -189,6 +205,10 @@ final class Session {
         case .invalid(let why): refuse(.protocolViolation(why))
         case .packet(let packet):
             (self.packet, packetLength) = (packet.kind, packet.length)
+            if arrival != nil, !packet.kind.isForServer {
+                return refuse(.protocolViolation("another proxy may only bring a session"))
+            }
+            if case .hop(let purpose) = packet.kind { return challenge(for: purpose) }
             if packet.kind == .kerberosRequest { return refuseKerberos() }
             if packet.kind == .replication { return refuse(.replication) }
             if case .cancel(let request) = packet.kind { return cancel(request) }
@@ -222,32 +242,42 @@ final class Session {
     /// - Parameter asProbe: tries although the last attempt of another session failed.
     func tryConnect(asProbe: Bool = false) {
         guard isWaiting else { return }
+        if let arrival { return connectArrived(arrival) }
         let now = BootClock.now()
         guard let target = worker.directive.target(forNewSessionsAt: now), asProbe || !worker.isFailing else {
             return hold()
         }
         self.target = target
-        connect(to: pooler(beside: target) ?? target.address)
+        if let pooler = pooler(beside: target) { return connect(to: pooler) }
+        if case .route(let route) = worker.directive, route.keepsAddresses {
+            return connect(keepingAddressBy: route)
+        }
+        connect(to: target.address)
     }
 
     func connect(to address: SocketAddress) {
         serverAddress = address
         do {
-            let fd = try Sockets.connect(to: address)
-            server = Endpoint(fd: fd)
-            try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
+            try awaitConnection(try Sockets.connect(to: address))
         } catch {
-            return connectFailed(error)
+            connectFailed("\(error)")
         }
+    }
+
+    func awaitConnection(_ fd: Int32) throws(SystemError) {
+        server = Endpoint(fd: fd)
+        try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
         stage = .connecting
         setTimer(min(BootClock.now() + Limit.connect, holdUntil ?? .max)) { session in
+            let address = session.serverAddress.map { "\($0)" } ?? ""
             let text = "\(address): no answer within \(Limit.connect / 1_000_000_000) s"
-            session.connectFailed(SystemError(call: "connect", code: ETIMEDOUT, detail: text))
+            session.connectFailed("\(SystemError(call: "connect", code: ETIMEDOUT, detail: text))")
         }
         wantServer(.write)
     }
 
-    private func connectFailed(_ error: SystemError) {
+    func connectFailed(_ error: String) {
+        if arrival != nil { return decline(error) }
         if case .cancel(let request) = packet {
             withdrawCancel()
             return cancelNext(request)
@@ -260,6 +290,7 @@ final class Session {
 
     private func hold() {
         if packet.isCancel { return end() }
+        if arrival != nil { return decline("the primary has changed") }
         if holdUntil == nil {
             let limit = worker.options.holdLimit
             if worker.counters.held.add(1, ordering: .relaxed).newValue > limit {
@@ -273,7 +304,7 @@ final class Session {
         worker.enqueue(self)
         setTimer(holdUntil) { session in
             let worker = session.worker
-            session.refuse(.nowhere(worker.purpose, worker.directive.holdReason(at: BootClock.now())))
+            session.refuse(.nowhere(worker.purpose, worker.holdReason))
         }
     }
 
@@ -296,32 +327,42 @@ final class Session {
         switch stage {
         case .connecting:
             guard let server else { return }
-            if let error = Sockets.connectionError(server.fd, to: serverAddress) {
-                return connectFailed(error)
+            let address = leg == .alias ? worker.hopSettings?.entry : serverAddress
+            if let error = Sockets.connectionError(server.fd, to: address) {
+                return connectFailed("\(error)")
             }
-            worker.connectSucceeded()
+            if leg == .hop { return askForHop() }
+            if arrival == nil { worker.connectSucceeded() }
+            acceptArrival()
             introduceClient()
             serverConnected()
+        case .introducing: readIntroduction()
         case .negotiating: readEncryptionAnswer()
         case .greeting: peekFirstReply()
         case .signalling: readSignalled()
         case .relaying: relayServer(ready)
         // A server that speaks or closes before it was asked has nothing for the client.
         case .startup: closeServer()
-        case .cancelling, .waiting, .refusing, .leaving: break
+        case .cancelling, .challenged, .waiting, .refusing, .leaving: break
         }
     }
 
+    /// This is checked when there is a route, since a client may have come before the role was known.
+    var isReplicationRole: Bool {
+        packet == .session && worker.replicationRole.map { StartupPacket.logsIn(as: $0, received) } == true
+    }
+
     /// Passes on what the client sent; a request for encryption alone, since its answer decides how to go on.
-    private func serverConnected() {
+    ///
+    /// - Parameter sent: how many bytes of `received` the other side has already.
+    func serverConnected(having sent: Int = 0) {
         if packet.isCancel { return signal() }
-        // The role is checked here, since a client may have come before the role was known.
-        if packet == .session, let role = worker.replicationRole, StartupPacket.logsIn(as: role, received) {
-            return refuse(.replication)
-        }
+        if isReplicationRole { return refuse(.replication) }
         if packet == .tls { gate = FirstPacketGate() }
-        guard packet == .encryptionRequest, let server else { return startRelaying() }
-        guard (try? Sockets.write(server.fd, received.prefix(8))) == .bytes(8) else { return serverLost() }
+        guard packet == .encryptionRequest, let server else { return startRelaying(after: sent) }
+        guard sent > 0 || (try? Sockets.write(server.fd, received.prefix(8))) == .bytes(8) else {
+            return serverLost()
+        }
         stage = .negotiating
         setTimer(BootClock.now() + Limit.connect) { $0.serverLost() }
         wantServer(.read)
@@ -352,16 +393,16 @@ final class Session {
     }
 
     func serverLost() {
-        connectFailed(
-            SystemError(call: "read", code: ECONNRESET, detail: serverAddress.map { "\($0)" } ?? ""))
+        let address = serverAddress.map { "\($0)" } ?? ""
+        connectFailed("\(SystemError(call: "read", code: ECONNRESET, detail: address))")
     }
 
-    private func startRelaying() {
-        if isPooled { gate = nil }
+    private func startRelaying(after sent: Int = 0) {
+        if isPooled || leg == .hop { gate = nil } else { login = LoginWatch(isEncrypted: gate != nil) }
         release()
         setTimer(nil)
         toServer = Pipe()
-        toServer.pending = received
+        toServer.pending = sent == 0 ? received : Array(received[sent...])
         if isGreeting { stage = .greeting } else { startTalking() }
         if gate != nil { gateClientBytes() }
         relayServer(.write)
@@ -369,7 +410,8 @@ final class Session {
 
     func closeServer() {
         abandonGate()
-        (holds, heldReply) = ([:], nil)
+        concludeLogin()
+        (holds, heldReply, leg, introduction) = ([:], nil, .direct, nil)
         target = nil
         guard let server else { return }
         wantServer([])

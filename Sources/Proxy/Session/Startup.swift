@@ -10,6 +10,8 @@ struct StartupPacket: Equatable {
         case cancel(CancelRequest)
         /// From another proxy.
         case hold(HoldRequest)
+        /// From another proxy, which brings a client of that port.
+        case hop(ProxyPurpose)
         case session
         /// `replication` is asked for: a standby, pg_basebackup or pg_receivewal, which belong on the node
         /// itself.
@@ -19,6 +21,8 @@ struct StartupPacket: Equatable {
         case tls
 
         var isCancel: Bool { if case .cancel = self { true } else { false } }
+        /// The proxy that the client has connected to deals with all other kinds itself.
+        var isForServer: Bool { self == .session || self == .encryptionRequest || self == .tls }
     }
 
     enum Parsed: Equatable {
@@ -52,7 +56,8 @@ struct StartupPacket: Equatable {
         let isCancel = CancelRequest.codes.contains(code)
         if isCancel, length < CancelRequest.shortest { return .invalid("invalid length of cancel request") }
         let isHold = code == HoldRequest.code && length == HoldRequest.length
-        if !isRequest, !isCancel, !isHold, code >> 16 != 3 {
+        let isHop = code == HopRequest.code && length == HopRequest.length
+        if !isRequest, !isCancel, !isHold, !isHop, code >> 16 != 3 {
             return .invalid("unsupported frontend protocol \(code >> 16).\(code & 0xFFFF)")
         }
         guard bytes.count >= length else { return .incomplete }
@@ -60,6 +65,9 @@ struct StartupPacket: Equatable {
             let kind = code == sslCode ? Kind.encryptionRequest : .kerberosRequest
             if answered.contains(kind) { return .invalid("encryption was refused, and is asked for again") }
             return .packet(StartupPacket(kind: kind, length: length))
+        }
+        if isHop {
+            return .packet(StartupPacket(kind: .hop(bytes[8] == 0 ? .writes : .reads), length: length))
         }
         if isHold {
             let long = { UInt64(uint32(bytes, at: $0)) << 32 | UInt64(uint32(bytes, at: $0 + 4)) }

@@ -6,7 +6,7 @@ struct SessionRecord: Equatable, Sendable {
     struct Server: Equatable, Sendable {
         var fd: Int32
         var target: ProxyTarget
-        /// The address that is really connected, which may be a pooler's.
+        /// The address that is really connected, which may be a pooler's or another proxy's.
         var serverAddress: SocketAddress
         var toServer = Pipe()
         var toClient = Pipe()
@@ -14,6 +14,9 @@ struct SessionRecord: Equatable, Sendable {
     }
 
     var client: Int32
+    /// Nil in a record of release 0.2, whose clients all came directly.
+    var peer: SocketAddress?
+    var arrival: Arrival?
     /// What the client has said and nobody has answered.
     var received: [UInt8] = []
     var holdUntil: Int64?
@@ -25,6 +28,11 @@ struct SessionRecord: Equatable, Sendable {
 
     func text(_ payload: inout UpgradeState.Payload) -> String {
         var pairs = [("client", "\(client)")]
+        if let peer { pairs.append(("peer", peer.word)) }
+        if let arrival {
+            pairs += [("through", arrival.node), ("for_epoch", "\(arrival.epoch)")]
+            if arrival.owesVerdict { pairs.append(("owes_verdict", "1")) }
+        }
         if let holdUntil { pairs.append(("hold_until", "\(holdUntil)")) }
         if !received.isEmpty { pairs.append(("received", payload.load(received))) }
         if let server {
@@ -49,6 +57,11 @@ struct SessionRecord: Equatable, Sendable {
         guard let client: Int32 = fields.number("client"), let received = payload.unload(fields["received"])
         else { return nil }
         (self.client, self.received, holdUntil) = (client, received, fields.number("hold_until"))
+        peer = fields["peer"].flatMap(SocketAddress.init(word:))
+        if let node = fields["through"] {
+            guard let epoch: UInt64 = fields.number("for_epoch"), peer != nil else { return nil }
+            arrival = Arrival(node: node, epoch: epoch, owesVerdict: fields["owes_verdict"] != nil)
+        }
         guard let fd: Int32 = fields.number("server") else { return }
         guard let epoch: UInt64 = fields.number("epoch"),
             let target = fields["target"].flatMap({ SocketAddress($0) }),
@@ -92,11 +105,11 @@ extension Session {
     /// seconds.
     var canBePacked: Bool {
         switch stage {
-        case .startup, .waiting, .negotiating: true
+        case .startup, .waiting, .introducing, .negotiating: true
         case .connecting: !packet.isCancel
         case .relaying, .greeting:
             gate == nil && holds.isEmpty && !toServer.isHeld && !toClient.isHeld && serverAddress != nil
-        case .cancelling, .signalling, .refusing, .leaving: false
+        case .challenged, .cancelling, .signalling, .refusing, .leaving: false
         }
     }
 
@@ -104,7 +117,7 @@ extension Session {
     /// client has sent.
     func pack() -> SessionRecord {
         var record = SessionRecord(client: client.fd)
-        record.holdUntil = holdUntil
+        (record.holdUntil, record.peer, record.arrival) = (holdUntil, peer, arrival)
         if stage == .relaying || stage == .greeting, let server, let target, let serverAddress {
             record.server = .init(
                 fd: server.fd, target: target, serverAddress: serverAddress, toServer: toServer,
@@ -123,6 +136,7 @@ extension Session {
 
     /// Resumes a session from its record.
     func goOn(_ record: SessionRecord) {
+        arrival = record.arrival
         guard let packed = record.server else {
             received = record.received
             if let holdUntil = record.holdUntil { goOnHolding(until: holdUntil) }

@@ -13,6 +13,7 @@ struct UpgradeState {
         var listener: Int32 = -1
         var agent: Int32?
         var book = DirectiveBook()
+        var hopSettings: HopSettings?
     }
 
     var lock: Int32 = -1
@@ -60,6 +61,7 @@ struct UpgradeState {
                 + "\(clusterID) cluster=\(book.cluster)",
             Message.directive(book.directive).text, Message.readDirective(readDirective).text,
         ]
+        if let settings = control.hopSettings { lines.append(Message.hop(settings).text) }
         lines += listenerGroups.map {
             "door \($0.entrance) \($0.listeners.map(String.init).joined(separator: " "))"
         }
@@ -107,6 +109,7 @@ struct UpgradeState {
             switch Message(line) {
             case .directive(let directive): _ = control.book.take(directive)
             case .readDirective(let directive): readDirective = directive
+            case .hop(let settings): control.hopSettings = settings
             default: return false
             }
         }

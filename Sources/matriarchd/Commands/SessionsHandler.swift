@@ -1,10 +1,154 @@
+import Config
+import Consensus
 import Control
+import FoundationEssentials
 import Platform
+import Postgres
+import Proxy
+import Supervision
 
+/// Serves `matriarch sessions`: pages through the primary's backends, every proxy's clients, and the backends
+/// again. The command joins the pages, so the control thread never works on more than one.
 final class SessionsHandler {
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {}
+    /// What a member is asked for, followed by the place where the page begins.
+    private enum Subject: String {
+        case backends = "backends"
+        case clients = "clients"
+    }
 
-    func take(_ call: ControlCall) { call.fail(.refused, "not built") }
+    /// With the longest names, a page of either kind stays within the frame of a peer link.
+    private static let backendsPerPage = 200
+    private static let clientsPerPage = 1000
+    private static let proxyTime: Int64 = 2_000_000_000
+    private static let pageTime = Duration.seconds(4)
 
-    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {}
+    private let node: any NodeView
+    private let loop: EventLoop
+    private let peers: PeerQuestions
+    private let finder: ClientFinder
+
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder) {
+        (self.node, self.loop, self.peers, finder) = (node, loop, peers, clients)
+    }
+
+    func take(_ call: ControlCall) {
+        guard let document = node.document, let primary = document.primary?.member else {
+            return call.fail(.tryAgain, "this node knows no primary: see `matriarch status`")
+        }
+        sendBackends(of: primary, to: call, isSecondLook: false) { [self] in
+            sendClients(of: document.members, to: call) { [self] in
+                sendBackends(of: primary, to: call, isSecondLook: true) {
+                    call.server?.finish(call.id, .done)
+                }
+            }
+        }
+    }
+
+    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {
+        let words = matter.split(separator: " ", maxSplits: 1).map(String.init)
+        guard let subject = words.first.flatMap(Subject.init(rawValue:)) else { return }
+        ownPage(of: subject, after: words.dropFirst().first ?? "") { page in
+            if let json = try? ControlCall.json(page) { reply(String(decoding: json, as: UTF8.self)) }
+        }
+    }
+
+    // MARK: Collecting
+
+    private func sendBackends(
+        of primary: MemberID, to call: ControlCall, isSecondLook: Bool, then done: @escaping () -> Void
+    ) {
+        pages(of: .backends, from: primary) { page in
+            if let failure = page.failure {
+                return call.fail(.tryAgain, "the sessions of the primary \(primary) are unknown: \(failure)")
+            }
+            var page = page
+            page.isSecondLook = isSecondLook
+            Self.send(page, to: call)
+            if page.next == nil { done() }
+        }
+    }
+
+    private func sendClients(of members: [Member], to call: ControlCall, then done: @escaping () -> Void) {
+        var left = members.count
+        for member in members {
+            pages(of: .clients, from: member.id) { page in
+                var page = page
+                if page.failure != nil { page.host = member.address }
+                Self.send(page, to: call)
+                guard page.next == nil else { return }
+                left -= 1
+                if left == 0 { done() }
+            }
+        }
+    }
+
+    private static func send(_ page: SessionPage, to call: ControlCall) {
+        guard let json = try? ControlCall.json(page) else {
+            return call.fail(.refused, "the answer can't be encoded as JSON")
+        }
+        call.server?.send(call.id, data: Array(json))
+    }
+
+    /// Calls `each` with every page. The last one has no `next`, and may be a failure.
+    private func pages(
+        of subject: Subject, from member: MemberID, after place: String = "",
+        _ each: @escaping (SessionPage) -> Void
+    ) {
+        let take: (SessionPage) -> Void = { [self] page in
+            each(page)
+            if let next = page.next { pages(of: subject, from: member, after: next, each) }
+        }
+        if member == node.settings.member.id { return ownPage(of: subject, after: place, take) }
+        peers.ask(.sessions, about: "\(subject.rawValue) \(place)", only: [member], within: Self.pageTime) {
+            answers, _ in
+            let page = answers.first.flatMap {
+                try? JSONDecoder().decode(SessionPage.self, from: Data($0.text.utf8))
+            }
+            take(page ?? SessionPage(node: member.name, failure: "its agent does not answer, or is too old"))
+        }
+    }
+
+    // MARK: This node's pages
+
+    private func ownPage(of subject: Subject, after place: String, _ done: @escaping (SessionPage) -> Void) {
+        switch subject {
+        case .backends: ownBackends(after: Int32(place) ?? 0, done)
+        case .clients: ownClients(after: place, done)
+        }
+    }
+
+    private func ownBackends(after pid: Int32, _ done: @escaping (SessionPage) -> Void) {
+        let name = node.settings.member.id.name
+        guard node.servedEpoch != nil else { return done(SessionPage(node: name, failure: "it is not open")) }
+        finder.list(after: pid, limit: Self.backendsPerPage) { found in
+            guard let found else { return done(SessionPage(node: name, failure: "Postgres does not answer")) }
+            var page = SessionPage(node: name)
+            page.backends = found.map {
+                .init(
+                    pid: $0.pid, user: $0.user, database: $0.database, application: $0.application,
+                    state: $0.state, usesTLS: $0.usesTLS, seenAs: $0.client?.description)
+            }
+            if found.count == Self.backendsPerPage { page.next = found.last.map { "\($0.pid)" } }
+            done(page)
+        }
+    }
+
+    private func ownClients(after place: String, _ done: @escaping (SessionPage) -> Void) {
+        let (name, configuration) = (node.settings.member.id.name, node.configuration)
+        guard configuration.peerProxyPort != 0 else { return done(SessionPage(node: name)) }
+        let deadline = BootClock.now() + Self.proxyTime
+        ProxiedClientFetch.run(in: configuration.runtimeDirectory, on: loop, until: deadline) { found in
+            guard let found else {
+                return done(SessionPage(node: name, failure: "its proxy does not answer, or is too old"))
+            }
+            let rest = found.map { (key: $0.seenAs.description, entry: $0) }.filter { $0.key > place }
+            var page = SessionPage(node: name)
+            page.clients = rest.sorted { $0.key < $1.key }.prefix(Self.clientsPerPage).map { key, entry in
+                let address = entry.client.port == nil ? nil : entry.client.description
+                return .init(seenAs: key, address: address, node: entry.node ?? name)
+            }
+            if rest.count > Self.clientsPerPage { page.next = page.clients.last?.seenAs }
+            done(page)
+        }
+    }
 }

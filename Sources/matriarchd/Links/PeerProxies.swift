@@ -40,10 +40,11 @@ final class PeerProxies {
         guard primary == me || known[primary].map({ now - $0.at < 3 * Self.refresh }) == true else {
             return nil
         }
-        return others.map { ($0.address, known[$0.id]?.port ?? node.configuration.peerProxyPort) }.filter {
-            $0.1 != 0
-        }
+        return others.map { ($0.address, port(of: $0.id)) }.filter { $0.1 != 0 }
     }
+
+    /// The port of another member's proxy, or this node's until it has answered; 0 when it has none.
+    func port(of member: MemberID) -> Int { known[member]?.port ?? node.configuration.peerProxyPort }
 }
 
 extension Configuration {

@@ -40,6 +40,7 @@ final class ProxyLink {
     /// How many answers in a row were without the address in use.
     private var misses: [String: Int] = [:]
     private static let mostMisses = 3
+    var hops: HopPlanner?
     /// Answers what the proxy wants to know of the primary.
     var onQuestion: ((ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void)?
 
@@ -122,14 +123,29 @@ final class ProxyLink {
     private func route(_ route: Route) {
         newest = route
         guard let order = order(route) else { return }
-        client?.send(order)
-        if standby == nil { client?.send(order, for: .reads) }
+        send(order, for: .writes)
+        if standby == nil { send(order, for: .reads) }
+    }
+
+    private func send(_ directive: ProxyDirective, for purpose: ProxyPurpose) {
+        client?.hopSettings = hops?.settings(resolve: address)
+        client?.send(directive, for: purpose)
+    }
+
+    /// A change of the rules or the keys must not wait for the next heartbeat: this node reports it as in
+    /// force.
+    private func followSecurity() {
+        guard hops?.takeChange() == true else { return }
+        client?.hopSettings = hops?.settings(resolve: address)
+        standbySaidAt = .min / 2
+        if let newest { route(newest) }
     }
 
     /// The agent calls this after every step of the node.
     ///
     /// - Parameter others: the other standbys, which also get cancel requests.
     func routeReads(to nearest: Member?, others: [Member]) {
+        followSecurity()
         let isRenewal = nearest?.address == standby?.address && nearest?.postgresPort == standby?.postgresPort
         let now = BootClock.now()
         if isRenewal, nearest == nil || now - standbySaidAt < lease.nanoseconds / 4 { return }
@@ -140,7 +156,7 @@ final class ProxyLink {
             validUntil: Instant(nanoseconds: now) + lease)
         guard case .route(var reads)? = order(way) else { return }
         reads.others = others.compactMap { address($0.address, $0.postgresPort) }
-        client?.send(.route(reads), for: .reads)
+        send(.route(reads), for: .reads)
     }
 
     private func order(_ route: Route) -> ProxyDirective? {
@@ -162,6 +178,7 @@ final class ProxyLink {
         var route = ProxyRoute(target: target, validUntil: validUntil.nanoseconds, cutAfter: left)
         route.clusterID = document?.clusterID
         route.replicationRole = document?.credentials.replicationRole
+        hops?.complete(&route, host: host, port: port, standby: target.isStandby ? standby : nil)
         if !target.isStandby {
             route.peerProxies = peerProxies?.compactMap { self.address($0.host, $0.port) }
         }

@@ -1,0 +1,105 @@
+internal import Platform
+
+/// How a session's connection leads to its server.
+enum Leg: Equatable {
+    /// From this machine's own address.
+    case direct
+    /// To the local Postgres, from the alias of the client's class.
+    case alias
+    /// To the proxy beside the server, which does all that cancels need. This proxy only relays.
+    case hop
+}
+
+/// The first proxy's talk with the last one, until that has accepted the client.
+struct Introduction {
+    let header: HopHeader
+    var challenge: [UInt8] = []
+    /// How many of the client's bytes went out with the header; nil before that.
+    var sent: Int?
+}
+
+/// How a session reaches its server while Postgres must know the client's address. No way here leads to
+/// Postgres from this machine's own address.
+extension Session {
+    func connect(keepingAddressBy route: ProxyRoute) {
+        guard let settings = worker.hopSettings, let member = route.member else {
+            return connectFailed("the agent has not sent the key of the proxies")
+        }
+        if member == settings.node { return connectFromAlias(to: route.target.address) }
+        guard let proxy = route.proxy else {
+            return connectFailed("the proxy of \(member) is turned off, and the access rules need it")
+        }
+        guard let peer else { return end() }
+        if isReplicationRole { return refuse(.replication) }
+        let header = HopHeader(
+            client: peer, node: settings.node, member: member, epoch: route.target.epoch,
+            purpose: worker.purpose)
+        (leg, introduction) = (.hop, Introduction(header: header))
+        connect(to: proxy)
+    }
+
+    /// - Parameter address: the local Postgres as routes name it, by which cancels find the session.
+    func connectFromAlias(to address: SocketAddress) {
+        guard let peer else { return end() }
+        guard let entry = worker.hopSettings?.entry else { return connectFailed("this node has no Postgres") }
+        (leg, serverAddress) = (.alias, address)
+        do {
+            try awaitConnection(try Sockets.connect(to: entry, alias: try worker.classes.alias(of: peer)))
+        } catch {
+            connectFailed("\(error)")
+        }
+    }
+
+    /// The connection to the last proxy is made. The timer of the connection runs on until the verdict.
+    func askForHop() {
+        guard send(HopRequest.bytes(for: worker.purpose)) else { return hopFailed("closed the connection") }
+        stage = .introducing
+        wantServer(.read)
+    }
+
+    func readIntroduction() {
+        guard let server, let introduction else { return }
+        // What follows the verdict is the server's, and stays in the socket.
+        let count = introduction.sent == nil ? 1 + HopRequest.nonceLength - introduction.challenge.count : 1
+        let room = UnsafeMutableRawBufferPointer(rebasing: worker.buffer[..<count])
+        switch try? Sockets.read(server.fd, into: room) {
+        case .wouldBlock: return
+        case .closed, nil: hopFailed("closed the connection")
+        case .bytes(let count):
+            guard let sent = introduction.sent else { return takeChallenge(Array(room[..<count])) }
+            guard room[0] == HopRequest.accepted else {
+                let reason = String(decoding: PeerHold.read(server.fd) ?? [], as: UTF8.self)
+                return hopFailed("declines: \(Message.shortened(reason))")
+            }
+            self.introduction = nil
+            worker.connectSucceeded()
+            serverConnected(having: sent)
+        }
+    }
+
+    private func takeChallenge(_ bytes: [UInt8]) {
+        introduction?.challenge += bytes
+        guard let introduction, introduction.challenge.first == HopRequest.challenge else {
+            return hopFailed("takes no clients from other proxies")
+        }
+        let nonce = Array(introduction.challenge.dropFirst())
+        guard nonce.count == HopRequest.nonceLength else { return }
+        guard let header = introduction.header.bytes(nonce: nonce, keys: worker.hopSettings?.keys ?? [])
+        else {
+            return connectFailed("the header for the other proxy can't be signed with \(MessageCode.library)")
+        }
+        // The first packet alone starts nothing, so it may go to another server later.
+        let packet = received.prefix(min(packetLength, StartupPacket.limit))
+        guard send(header + packet) else { return hopFailed("closed the connection") }
+        self.introduction?.sent = packet.count
+    }
+
+    private func send(_ bytes: [UInt8]) -> Bool {
+        server.map { (try? Sockets.write($0.fd, bytes)) == .bytes(bytes.count) } ?? false
+    }
+
+    private func hopFailed(_ what: String) {
+        let place = serverAddress.map { " at \($0)" } ?? ""
+        connectFailed("the proxy of \(introduction?.header.member ?? "the server")\(place) \(what)")
+    }
+}

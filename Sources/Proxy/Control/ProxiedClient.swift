@@ -1,0 +1,98 @@
+internal import Glibc
+public import Platform
+
+/// One session that a proxy has with the primary.
+public struct ProxiedClient: Hashable, Sendable {
+    /// The client's end of the connection as Postgres sees it.
+    public let seenAs: SocketAddress
+    /// The client's true address; `.unix` for a client of a proxy's unix socket.
+    public let client: SocketAddress
+    /// The node that the client connected to; nil for this proxy's own.
+    public let node: String?
+
+    var word: String { "\(seenAs),\(client.word)" + (node.map { ",\($0)" } ?? "") }
+
+    /// The entries from `start` on that fit into one packet.
+    static func page(of all: [ProxiedClient], from start: Int) -> [ProxiedClient] {
+        var bytes = 0
+        return Array(
+            all.dropFirst(start).prefix {
+                bytes += $0.word.utf8.count + 1
+                return bytes <= Message.listLimit
+            })
+    }
+}
+
+extension ProxiedClient {
+    init?(word: Substring) {
+        let parts = word.split(separator: ",", maxSplits: 2).map(String.init)
+        guard parts.count >= 2, let seenAs = SocketAddress(parts[0]),
+            let client = SocketAddress(word: parts[1])
+        else { return nil }
+        self.init(seenAs: seenAs, client: client, node: parts.dropFirst(2).first)
+    }
+}
+
+/// Fetches a proxy's sessions packet by packet, on a connection of its own, so that no directive waits.
+public final class ProxiedClientFetch {
+    private let loop: EventLoop
+    private let fd: Int32
+    private let deadline: Int64
+    private let done: ([ProxiedClient]?) -> Void
+    private var clients: [ProxiedClient] = []
+
+    /// - Parameter done: called on the loop; with nil when the proxy gives no whole list by the deadline.
+    public static func run(
+        in runtimeDirectory: String, on loop: EventLoop, until deadline: Int64,
+        _ done: @escaping ([ProxiedClient]?) -> Void
+    ) {
+        let path = ProxyServer.socketPath(runtimeDirectory)
+        guard let fd = try? Sockets.connect(to: .unix(path), kind: .packets) else { return done(nil) }
+        ProxiedClientFetch(loop: loop, fd: fd, deadline: deadline, done: done).ask()
+    }
+
+    private init(loop: EventLoop, fd: Int32, deadline: Int64, done: @escaping ([ProxiedClient]?) -> Void) {
+        (self.loop, self.fd, self.deadline, self.done) = (loop, fd, deadline, done)
+    }
+
+    private func ask() {
+        guard case .bytes = try? Sockets.write(fd, Message.askClients(from: clients.count).text.utf8) else {
+            return finish(nil)
+        }
+        loop.once(fd, .read, until: deadline) { [self] isReady in
+            var packet = [UInt8](repeating: 0, count: Message.limit)
+            let transfer = packet.withUnsafeMutableBytes { try? Sockets.read(fd, into: $0) }
+            guard isReady, case .bytes(let count) = transfer,
+                case .clients(let page) = Message(String(decoding: packet[..<count], as: UTF8.self))
+            else { return finish(nil) }
+            clients += page
+            if page.isEmpty { finish(clients) } else { ask() }
+        }
+    }
+
+    private func finish(_ result: [ProxiedClient]?) {
+        close(fd)
+        done(result)
+    }
+}
+
+extension Session {
+    /// This session's end of its connection to the server.
+    var seenAs: SocketAddress? { server.flatMap { Sockets.localAddress($0.fd) } }
+}
+
+extension Worker {
+    /// Calls `done` on the worker's thread with the sessions that are connected to the primary itself.
+    func listClients(_ done: @escaping @Sendable ([ProxiedClient]) -> Void) {
+        loop.post { [self] in
+            guard let primary = primaryRoute?.target.address else { return done([]) }
+            done(
+                sessions.values.compactMap { session in
+                    guard session.serverAddress == primary, let seenAs = session.seenAs,
+                        let peer = session.peer
+                    else { return nil }
+                    return ProxiedClient(seenAs: seenAs, client: peer, node: session.arrival?.node)
+                })
+        }
+    }
+}
