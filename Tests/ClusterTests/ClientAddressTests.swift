@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 extension RealPostgres {
-    /// The tests reach each node by a cable of its own, so their address differs with the node that they call.
+    /// The tests reach each node by a cable of its own, so they have another address at each.
     @Suite("Clients' addresses", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
     struct ClientAddressTests {
         private struct Listing: Decodable {
@@ -176,7 +176,7 @@ extension RealPostgres {
                 "insert into t values (1)", waitingFor: "SyncRep", at: node.entrance, through: other.entrance)
             #expect(told == "closed")
             let waits =
-                "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query ~ '^insert into t '"
+                "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query ~ 'into t '"
             #expect(throws: SessionError.self) {
                 try plain.run("insert into t values (2)") { try watch.value(waits) == "1" }
             }

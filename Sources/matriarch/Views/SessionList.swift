@@ -34,8 +34,8 @@ struct SessionList: Encodable, Equatable {
     /// The members whose proxies gave no list, each with the reason.
     let unanswered: [String: String]
 
-    /// Lists only the sessions that Postgres had both before and after the proxies were asked. Any other would
-    /// be missing from their lists, and look like a direct one.
+    /// Lists only the sessions that Postgres had both before and after the proxies were asked. Any other
+    /// may be missing from their lists, and look like a direct one.
     init(_ pages: [SessionPage]) {
         let earlier = pages.filter { !$0.isSecondLook }
         let before = Set(earlier.flatMap(\.backends).map(\.pid))

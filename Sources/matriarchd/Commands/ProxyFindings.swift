@@ -10,8 +10,8 @@ enum ProxyFindings {
             return [
                 Finding(
                     .alarm, "access",
-                    "the proxy is turned off, and the access rules need it: while this member is the primary or "
-                        + "serves reads, the other nodes refuse their clients",
+                    "the proxy is turned off, and the access rules need it: while this member is the "
+                        + "primary or serves reads, the other nodes refuse their clients",
                     remedy: "there: set proxy_port, and restart the agent")
             ]
         }
