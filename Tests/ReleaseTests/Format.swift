@@ -27,6 +27,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "settings-trial", type: SettingsTrial.self),
         Format(name: "access-trial", type: AccessTrial.self),
         Format(name: "member-setting", type: MemberSetting.self),
+        Format(name: "session-page", type: SessionPage.self),
     ]
 
     var file: String { name + ".jsonl" }

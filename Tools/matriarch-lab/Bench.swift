@@ -20,7 +20,7 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, returns, checks, moves, faults, idle, copies
+        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies
     }
 
     private var runs = 3
@@ -47,7 +47,7 @@ struct Bench {
                 continue
             }
             if word == "--load", let part = rest.popFirst() {
-                (proxy.wanted, only) = (part, .proxy)
+                (proxy.wanted, only) = (part, only ?? .proxy)
                 continue
             }
             switch (word, rest.popFirst().flatMap { Int($0) }) {
@@ -73,6 +73,7 @@ struct Bench {
             switch part {
             case .commits: try commits.measure()
             case .proxy: try proxy.measure()
+            case .addresses: try proxy.measureWithAddressRules()
             case .returns: try proxy.measureReturns()
             case .checks: try CheckBench().measure()
             case .moves: try MoveBench().measure(runs: runs)

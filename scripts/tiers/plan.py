@@ -53,6 +53,7 @@ SLOW_CLUSTERS = (
     "/StrangerTests/cloneDuringBatch",
     "/SlotHandoverTests/",
     "^ClusterTests.*/CancelTests/everyKind",
+    "/ClientAddressTests/restartsAndFailover",
     "/BrokenPostgresTests/(brokenData|replayFails)",
     "/TruthTests/(sizes|noRoom)",
     "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",

@@ -54,7 +54,7 @@ struct ManagedSettings {
 
     private static let fixed: [Entry<PostgresInstance>] = [
         Entry("port") { String($0.port) },
-        Entry("listen_addresses") { $0.listenAddresses },
+        Entry("listen_addresses") { $0.listenAddressesWithAliasEntry },
         Entry("unix_socket_directories") { $0.socketDirectory },
         Entry("hba_file") { AccessRules.hbaFile($0) },
         Entry("ident_file") { AccessRules.identFile($0) },

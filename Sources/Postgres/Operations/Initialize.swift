@@ -39,7 +39,7 @@ struct Initialize {
                 "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256",
             ], limit: 300)
         // The server log and the agent's log often end up in one stream.
-        let prefix = "\nlog_line_prefix = 'postgres %m [%p] %q%u@%d '\n"
+        let prefix = "\nlog_line_prefix = 'postgres %m [%p] %q%u@%d %r '\n"
         _ = try Files.append(unfinished + "/postgresql.conf", Array(prefix.utf8), mode: 0o600)
         try markBootstrap(in: unfinished)
         try Files.removeTree(instance.dataDirectory)

@@ -59,7 +59,9 @@ final class Doctor {
         let name = configuration.nodeName
         let own = node.status().members.first { $0.name == name }
         let checks = own.map { CheckFindings.of(node.checks, member: $0, at: Agent.now()) } ?? []
-        let known = checks + LinkFindings(node: node, network: network).findings
+        let known =
+            checks + LinkFindings(node: node, network: network).findings
+            + ProxyFindings.of(configuration, node.document?.security)
         let conclude = { (found: [Finding]?) in
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
         }

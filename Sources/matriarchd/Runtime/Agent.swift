@@ -78,6 +78,9 @@ final class Agent {
             node: local, loop: loop, network: network, journal: journal, clients: parts.clients,
             writeProbe: writeProbe)
         proxyLink?.onQuestion = { [unowned handler = helpers.proxyHandler] in handler.ask($0, $1) }
+        proxyLink?.hops = HopPlanner(node: local, proxies: helpers.peerProxies) { [local] in
+            local.node.linkSecurity
+        }
         network.delegate = self
         network.revokes = { [unowned self] in local.document?.isRevoked($1, of: MemberID($0)) ?? false }
         certificates?.onRenewal = { [unowned self] in try renew($0) }

@@ -32,7 +32,7 @@ struct Helpers {
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
-        sessions = SessionsHandler(node: node, loop: loop, peers: peers)
+        sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)
         certificates = CertificateHandler(node: node, loop: loop, peers: peers)
         rotation = RotationHandler(node: node, loop: loop, peers: peers)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
