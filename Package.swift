@@ -72,7 +72,8 @@ let package = Package(
 
         // ── touches the world ──
         library("Platform", ["CLinux", "CSystemd"]),
-        library("Postgres", ["CPostgres", "Platform", "Consensus", "Supervision"]),
+        library("Issuing", ["COpenSSL"]),
+        library("Postgres", ["CPostgres", "Issuing", "Platform", "Consensus", "Supervision"]),
         library("Peers", ["COpenSSL", "Platform", "Consensus", "Supervision"]),
         .target(
             name: "HTTP", dependencies: ["CMicroHTTP", "Platform", "Consensus", "Supervision"],
@@ -85,7 +86,7 @@ let package = Package(
             "matriarchd",
             [
                 "Consensus", "Supervision", "Config", "Platform", "Postgres", "Peers", "HTTP", "Proxy",
-                "Control",
+                "Control", "Issuing",
             ]),
         program(
             "matriarch", ["Consensus", "Config", "Supervision", "Platform", "Postgres", "Control", "Peers"]),
@@ -132,7 +133,10 @@ let package = Package(
         tests("PlatformTests", ["Platform", "TestSupport"]),
         tests(
             "PostgresTests",
-            ["Postgres", "Platform", "Consensus", "Supervision", "Simulator", "Lab", "TestSupport"],
+            [
+                "Postgres", "Issuing", "Platform", "Consensus", "Supervision", "Simulator", "Lab",
+                "TestSupport",
+            ],
             exclude: ["Scripts", "Snapshots"]),
         tests("PeersTests", ["Peers", "Platform", "Consensus", "Supervision", "TestSupport"]),
         tests(

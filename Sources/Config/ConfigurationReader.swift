@@ -210,6 +210,9 @@ struct ConfigurationReader {
         if configuration.peers.isEmpty, !configuration.isSet("bootstrap_expect") {
             configuration.bootstrapExpect = 1
         }
+        if configuration.replicationCertificates != .off, !configuration.isSet("tls") {
+            configuration.tls = .off
+        }
         if configuration.nodeAddress.isEmpty {
             let alone = configuration.peers.isEmpty ? "127.0.0.1" : ""
             configuration.nodeAddress = sources.machine.addresses.first ?? alone

@@ -221,13 +221,16 @@ extension SettingKind where Value == [PeerAddress] {
 extension SettingKind where Value == [String] {
     static func names(_ what: String) -> Self { list(of: .name(what)) }
 
-    static func list(of one: SettingKind<String>) -> Self {
+    static func list(of one: SettingKind<String>, atMost most: Int? = nil) -> Self {
         SettingKind(
-            allowed: "\(one.allowed), separated by commas",
+            allowed: "\(one.allowed), separated by commas" + (most.map { "; at most \($0)" } ?? ""),
             parse: { (text) throws(Refusal) -> [String] in
                 var names: [String] = []
                 for part in text.split(separator: ",") where !part.trimmed.isEmpty {
                     names.append(try one.parse(part.trimmed))
+                }
+                if let most, names.count > most {
+                    throw .bad("has \(names.count) entries; at most \(most) fit")
                 }
                 return names
             },

@@ -73,10 +73,11 @@ extension Setting {
             "tls", \.tls, .choice, in: .cluster, change: .shared,
             help: """
                 'on': clients are offered TLS, and replication uses it, verified both ways. The agents issue \
-                and renew the certificates. A cluster that release 0.2 began has 'off' until it is set.
+                and renew the certificates. A cluster that release 0.2 began has 'off' until it is set. \
+                Where replication_certificates is set, the default is 'off'.
                 """),
         Setting(
-            "tls_names", \.tlsNames, .list(of: .host), in: .cluster, change: .shared,
+            "tls_names", \.tlsNames, .list(of: .host, atMost: 64), in: .cluster, change: .shared,
             example: "db.example.com, 10.0.0.100",
             help: """
                 Further names and addresses by which clients call any node. The certificates hold all \
@@ -88,7 +89,8 @@ extension Setting {
                 'require': WAL streaming and base backups use TLS only, and the client must present a \
                 member's certificate. Without tls_ca_file the certificates are issued from the cluster's \
                 secret. Postgres presents this node's to applications too, in place of ssl_cert_file. \
-                'offer' works with both other values: take a running cluster through it, node by node.
+                'offer' works with both other values: take a running cluster through it, node by node. \
+                It has no effect on Postgres while tls is on.
                 """),
     ]
 

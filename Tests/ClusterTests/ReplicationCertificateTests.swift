@@ -6,7 +6,7 @@ import Testing
 extension RealPostgres.CertificateTests {
     @Test("Replication changes to certificates from the secret, node by node; then no password gets in")
     func issuedFromTheSecret() throws {
-        let herd = try Arena.makeHerd(lease: Arena.longLease)
+        let herd = try Arena.makeHerd(lease: Arena.longLease, settings: ["tls": "off"])
         try Arena.trial(on: herd, once: herd.bearsALoss) { herd, trial in
             try Arena.untilPromisesAreOver(herd, lease: Arena.longLease)
             let old = try herd.primary()
@@ -75,6 +75,31 @@ extension RealPostgres.CertificateTests {
                 "tls_ca_key_file": room.file("ca.key"), "tls_certificate_file": nil, "tls_key_file": nil,
             ])
             try untilAllStreamByCertificate(herd)
+            try trial.expectNothingLost()
+        }
+    }
+
+    @Test(
+        "One command takes a cluster from replication_certificates to tls", arguments: ["offer", "require"])
+    func towardsTLS(use: String) throws {
+        let herd = try Arena.makeHerd(lease: Arena.longLease, settings: ["replication_certificates": use])
+        try Arena.trial(on: herd, once: herd.bearsALoss) { herd, trial in
+            try untilAllStreamByCertificate(herd)
+            let primary = try herd.primary()
+            let standby = herd.others(than: primary)[0]
+            let calm = try Undisturbed(trial, through: herd.nodes)
+            try standby.order("config", "set", "tls=on")
+            try herd.untilStreamsAreVerified()
+            #expect(try knock(at: primary, showing: standby.memberFile).contains("unknown ca"))
+            try standby.order("config", "set", "tls=off")
+            try untilAllStreamByCertificate(herd)
+            try standby.order("config", "set", "tls=on")
+            try calm.expect()
+            try Arena.untilPromisesAreOver(herd, lease: Arena.longLease)
+            try standby.configure(["replication_certificates": nil])
+            try beginAnew(standby, herd)
+            try primary.order("switchover", "--to", standby.name)
+            try herd.untilStreamsAreVerified()
             try trial.expectNothingLost()
         }
     }

@@ -20,7 +20,7 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies
+        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls
     }
 
     private var runs = 3
@@ -82,6 +82,9 @@ struct Bench {
             case .copies:
                 try copies.measureRewinds()
                 try copies.measureClones()
+            case .tls:
+                try commits.measureTLS()
+                try copies.measureTLS()
             }
         }
     }

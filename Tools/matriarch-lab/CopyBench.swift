@@ -56,24 +56,13 @@ struct CopyBench {
 
     func measureClones() throws {
         say("\nA copy of \(database) MB by the agent, beside pg_basebackup alone, \(runs) runs in turn:")
-        let herd = try Herd(Herd.Options(nodes: 1, spares: 1))
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
+        // pg_basebackup alone has no certificate.
+        let herd = try filledHerd(tls: "off")
         let (source, copy) = (herd.nodes[0], herd.spares[0])
-        try fill("big", database, at: source)
-        try Session(source.database, within: .seconds(5)).run("checkpoint", within: Self.patience)
         var ours: [Duration] = []
         var plain: [Duration] = []
         for _ in 0..<runs {
-            let before = copy.log().utf8.count
-            Glibc.sync()
-            try copy.start()
-            try herd.until(.replica(copy.name), seenBy: [source], within: Self.patience)
-            ours.append(
-                try Self.lengthOfClone(in: String(decoding: copy.log().utf8.dropFirst(before), as: UTF8.self))
-            )
-            try copy.stop()
-            try copy.eraseData()
+            ours.append(try measureClone(herd))
             // Neither finds a disk that is still busy with the other.
             Glibc.sync()
             plain.append(try copy.copyPlainly(source, within: Self.patience))
@@ -83,6 +72,41 @@ struct CopyBench {
         let ratio = median(plain).seconds / median(ours).seconds
         say("  speed beside pg_basebackup: \(ratio.rounded(toPlaces: 2)) (target 0.95)")
         try herd.destroy()
+    }
+
+    func measureTLS() throws {
+        say("\nA clone of \(database) MB with tls on beside off, \(runs) runs in turn:")
+        let herds = try ["off", "on"].map(filledHerd)
+        var times: [[Duration]] = [[], []]
+        for _ in 0..<runs {
+            for (place, herd) in herds.enumerated() { times[place].append(try measureClone(herd)) }
+        }
+        let ratio = median(times[0]).seconds / median(times[1]).seconds
+        say("  on \(text(times[1])), off \(text(times[0])); speed beside off: \(ratio.rounded(toPlaces: 2))")
+        for herd in herds { try herd.destroy() }
+    }
+
+    /// One node with the database, and a spare one.
+    private func filledHerd(tls: String) throws -> Herd {
+        let herd = try Herd(Herd.Options(nodes: 1, spares: 1, settings: ["tls": tls]))
+        try herd.start()
+        try herd.until(herd.isWhole, within: Self.patience)
+        try fill("big", database, at: herd.nodes[0])
+        try Session(herd.nodes[0].database, within: .seconds(5)).run("checkpoint", within: Self.patience)
+        return herd
+    }
+
+    /// The spare node is cloned, and is empty again afterwards.
+    private func measureClone(_ herd: Herd) throws -> Duration {
+        let copy = herd.spares[0]
+        let before = copy.log().utf8.count
+        Glibc.sync()
+        try copy.start()
+        try herd.until(.replica(copy.name), seenBy: [herd.nodes[0]], within: Self.patience)
+        let told = String(decoding: copy.log().utf8.dropFirst(before), as: UTF8.self)
+        try copy.stop()
+        try copy.eraseData()
+        return try Self.lengthOfClone(in: told)
     }
 
     /// From the event of the order to the event of the start, by the agent's own log.

@@ -149,9 +149,11 @@ struct ManagedSettings {
         "primary_conninfo", "primary_slot_name",
     ])
 
-    /// Whether a key is managed. The TLS keys are managed too where replication uses certificates.
+    /// Whether a key is managed. The TLS keys are managed too while `replication_certificates` decides.
     func manages(_ key: String) -> Bool {
-        Self.managedKeys.contains(key) || instance.replicationTLS?.settings[key] != nil
+        if Self.managedKeys.contains(key) { return true }
+        return instance.replicationTLS?.settings[key] != nil
+            && instance.replicationTLS(at: TLSFiles(instance).state?.stage ?? .off) != nil
     }
 
     /// Writes our file, its line in postgresql.conf, and pg_hba.
@@ -161,7 +163,9 @@ struct ManagedSettings {
         var text = "# Written by matriarchd; changes are lost.\n"
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         for (key, value) in try values(configuration, level) { text += "\(key) = '\(value)'\n" }
-        text += instance.replicationTLS?.includeLine ?? ""
+        let stage = configuration.security?.tls ?? .off
+        text += instance.replicationTLS(at: stage)?.includeLine ?? ""
+        if stage != .off { text += TLSFiles(instance).includeLine }
         text += "include_if_exists 'matriarch_upstream.conf'\n"
         text += "include_if_exists '\(SlotRecord.fileName)'\n"
         if !Files.exists(instance.data(SlotRecord.fileName)) { try SlotRecord(instance: instance).write() }
@@ -212,6 +216,14 @@ struct ManagedSettings {
             try Files.rewrite(path, Array(kept.joined(separator: [Self.newline])))
         }
         return removed
+    }
+
+    /// Does what ALTER SYSTEM does, for a Postgres that is stopped or allows none. A nil value is a reset.
+    func setInAutomaticFile(_ name: String, to value: String?) throws(SystemError) {
+        let path = instance.data("postgresql.auto.conf")
+        var lines = try Self.lines(of: path).filter { !$0.isEmpty && Self.key(ofLine: $0) != name }
+        if let value { lines.append(Array("\(name) = \(value.asSettingValue)".utf8)[...]) }
+        try Files.rewrite(path, lines.flatMap { $0 + [Self.newline] })
     }
 
     private static func key(ofLine line: ArraySlice<UInt8>) -> String? {

@@ -1,7 +1,9 @@
 internal import Glibc
 internal import Platform
+internal import Supervision
 
-/// Members show each other their certificates when they stream or clone (docs/operate/security.md).
+/// `replication_certificates`: members show each other their agents' certificates when they stream or clone
+/// (docs/operate/security.md). The setting `tls` takes its place (docs/internals/tls.md).
 ///
 /// Postgres and libpq get copies of the files in the runtime directory. Only validated files are copied, they
 /// get the mode that both insist on, and no base backup includes them there.
@@ -16,13 +18,13 @@ public struct ReplicationTLS: Hashable, Sendable {
     }
 
     /// Certificate and key share one file, so that no reader sees one without the other.
-    private var memberFile: String { directory + "/member.pem" }
-    private var authoritiesFile: String { directory + "/authorities.pem" }
+    var memberFile: String { directory + "/member.pem" }
+    var authoritiesFile: String { directory + "/authorities.pem" }
     private var settingsFile: String { directory + "/tls.conf" }
 
     /// The line for the managed settings. A backup that is restored elsewhere finds no such file, and still
     /// starts.
-    var includeLine: String { "include_if_exists \(Self.quoted(settingsFile))\n" }
+    var includeLine: String { "include_if_exists \(settingsFile.asSettingValue)\n" }
 
     /// The settings for Postgres. With a revocation list it would refuse every authority that has none.
     var settings: [String: String] {
@@ -39,21 +41,18 @@ public struct ReplicationTLS: Hashable, Sendable {
         return own.merging(["sslmode": "verify-ca", "sslrootcert": authoritiesFile]) { $1 }
     }
 
-    /// Whether a connection, as the walreceiver shows it, was made by this setting and not by an earlier one.
-    static func isFollowed(_ setting: ReplicationTLS?, by conninfo: String) -> Bool {
-        let words = conninfo.utf8.split(separator: UInt8(ascii: " "))
-        func has(_ start: String) -> Bool { words.contains { $0.starts(with: start.utf8) } }
-        return has("sslcert=") == (setting != nil) && has("sslrootcert=") == (setting?.isRequired == true)
-    }
-
     /// Writes the PEM files and signals a running Postgres. Open connections are not affected.
     public func install(member: [UInt8], authorities: [UInt8], at instance: PostgresInstance) throws {
         try Files.replaceDurably(authoritiesFile, authorities, mode: 0o644)
         try Files.replaceDurably(memberFile, member)
-        let lines = settings.map { "\($0) = \(Self.quoted($1))\n" }.sorted()
+        let lines = settings.map { "\($0) = \($1.asSettingValue)\n" }.sorted()
         try Files.replaceIfDifferent(settingsFile, lines.joined())
         try Postmaster.find(instance)?.signal(SIGHUP)
     }
+}
 
-    private static func quoted(_ path: String) -> String { "'\(path.escaped("\\'"))'" }
+extension PostgresInstance {
+    /// `replication_certificates`, while it decides what Postgres presents and asks for: at each stage but
+    /// the last a standby may know nothing else.
+    func replicationTLS(at stage: TLSStage) -> ReplicationTLS? { stage == .required ? nil : replicationTLS }
 }

@@ -34,12 +34,15 @@ extension PostgresInstance {
     ///   - settings: with names in lower case.
     ///   - reset: names of those that each member's own files are to set again.
     ///   - isQuorum: commits shall wait for standbys from now on, which some releases get wrong.
+    ///   - tls: what the change means for TLS.
     ///   - time: for the questions to a running Postgres, which may not answer.
     public func trial(
-        of settings: [PostgresSetting], reset: [String], isQuorum: Bool, within time: Duration
+        of settings: [PostgresSetting], reset: [String], isQuorum: Bool, tls: TLSTrial = TLSTrial(),
+        within time: Duration
     ) -> SettingsTrial {
         var trial = SettingsTrial()
         trial.objection = objection(to: settings, isQuorum: isQuorum)
+        if trial.objection == nil { trial.objection = tls.objection(to: settings, reset: reset, at: self) }
         let deadline = Deadline.after(time)
         if trial.objection == nil { look(settings.map(\.name) + reset, &trial, until: deadline) }
         if trial.objection == nil { trial.objection = objection(toSessionsWith: settings, until: deadline) }

@@ -2,17 +2,19 @@ internal import Platform
 internal import Supervision
 
 extension Upstream {
-    /// Connection parameters for libpq, without a database.
+    /// Connection parameters for libpq, without a database. The files that they name are installed first.
     ///
     /// A clone or rewind has no timeout, so only keepalives end the wait for a source whose machine is lost.
     /// They take a minute, as at the source's end: a short outage must not end a clone of hours.
     func parameters(from instance: PostgresInstance) -> [String: String] {
-        [
+        // Without the files the connection fails, and its error names them.
+        do { try ClientTLS(instance).install(for: self) } catch { Log.warning(error.description) }
+        return [
             "host": address, "port": String(port), "user": role, "password": password,
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",
             "options": SessionOptions.unprivileged(on: instance.version),
-        ].merging(instance.replicationTLS?.parameters ?? [:]) { $1 }
+        ].merging(ClientTLS(instance).parameters(tls)) { $1 }
     }
 
     /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password
@@ -34,6 +36,9 @@ extension Upstream {
 }
 
 extension String {
+    /// The string as a quoted value in a configuration file of Postgres.
+    var asSettingValue: String { "'\(escaped("\\'"))'" }
+
     /// Returns the string with a backslash before each of these characters.
     func escaped(_ special: String) -> String {
         // By scalars: a quote with an accent after it is another character, and still a quote to Postgres.

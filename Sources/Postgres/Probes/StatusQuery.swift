@@ -18,6 +18,7 @@ final class StatusQuery {
     private var last: PostgresReport?
     private var version: String?
     private let settings = SettingsWatch()
+    private var tls: TLSWatch
     private var replayWatch = ReplayWatch()
     /// Whether the last query found a primary with work for `PrimaryUpkeep`.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
@@ -33,6 +34,7 @@ final class StatusQuery {
     init(_ instance: PostgresInstance) {
         self.instance = instance
         gate = Gate(instance: instance)
+        tls = TLSWatch(instance)
     }
 
     /// Takes one report. It is nil when Postgres did not answer, but has not been silent for long enough to
@@ -141,7 +143,7 @@ final class StatusQuery {
         if report.streaming, let receiver = facts.receiver {
             report.streamingFrom = "\(receiver.host):\(receiver.port)"
             // A stream that is reported without a name is not the wanted one, and is begun anew.
-            let isAsSet = ReplicationTLS.isFollowed(instance.replicationTLS, by: receiver.conninfo)
+            let isAsSet = tls.isFollowed(by: receiver.conninfo)
             report.streamingName = isAsSet ? Facts.applicationName(receiver.conninfo) : nil
         }
         guard let end = [facts.received, facts.replayed].compactMap({ $0 }).max() else { return }
@@ -213,7 +215,7 @@ final class StatusQuery {
         report.pendingRestart = found.pending.filter { report.refusedSettings?.names.contains($0) != true }
         report.standbyCapacity = found.standbyCapacity
         report.isBelowRequirements = found.unmet != nil
-        report.hasDrifted = found.hasDrifted
+        report.hasDrifted = tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted
         let pause =
             occasion.replay == "paused"
             ? PostgresReport.keptBehind + "paused (pg_wal_replay_resume())" : nil
@@ -285,6 +287,7 @@ final class StatusQuery {
     private func describe(_ postmaster: Postmaster, _ report: inout PostgresReport) {
         report.isStopping = postmaster.isStopping
         report.isSuspended = postmaster.isSuspended
+        report.showsOwnCertificate = tls.state()?.isOwnCertificate
         report.refusedSettings = ClusterSettingsFile(instance: instance).refused
     }
 

@@ -44,15 +44,26 @@ struct Gate {
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
             "options=-cidle_session_timeout=0",
         ]
-        lines += (instance.replicationTLS?.parameters ?? [:]).map { "\($0)=\($1)" }.sorted()
+        lines += ClientTLS(instance).parameters(upstream.tls).map { "\($0)=\($1)" }.sorted()
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
             throw PostgresError.refused("opening the gate", "the upstream's \(key) holds a line break")
         }
+        try ClientTLS(instance).install(for: upstream)
         // From now on the WAL may grow.
         try ClosedStandby(instance: instance).forget()
         try Files.replace(serviceFile, lines.joined(separator: "\n") + "\n")
         try write(conninfo: Self.conninfo, slot: upstream.slot, isSparse: isSparse)
+    }
+
+    /// The text of a service file without what needs no new connection: the password, and how the source is
+    /// verified.
+    static func identity(of serviceText: String) -> String {
+        let passing = ["password=", "ssl", "channel_binding="]
+        let lines = serviceText.split(separator: "\n").filter { line in
+            !passing.contains { line.utf8.starts(with: $0.utf8) }
+        }
+        return lines.joined(separator: "\n") + "\n\(ClientTLS.Kind(of: serviceText))"
     }
 
     /// Restores the user's own `wal_init_zero` while the gate is open.

@@ -10,15 +10,52 @@ struct ConfigCommand {
     init(_ conversation: Conversation) { self.conversation = conversation }
 
     func change() -> ExitCode {
-        do throws(SettingsRefusal) { _ = try SettingsChange(conversation.invocation.arguments) } catch {
+        let wanted: SettingsChange
+        do throws(SettingsRefusal) { wanted = try SettingsChange(conversation.invocation.arguments) } catch {
             Transcript.complain("matriarch: \(error)\n")
             return error.exitCode
         }
         // A shorter lease takes effect only after the longer one has expired everywhere.
         let change = ChangeCommand(conversation, timeout: 90_000_000_000)
-        return change.run(closing: "The change is committed for all members", isRepeatable: true) { _ in
-            lines().json.flatMap(Self.decoded)?.allSatisfy { $0.becomes == nil } ?? false
+        var waiting: String?
+        let code = change.run(closing: "The change is committed for all members", isRepeatable: true) {
+            let now = Self.waiting(for: wanted, in: $0)
+            if let now, now != waiting { conversation.tell(now) }
+            waiting = now
+            // A change of tls that waits for a member holds up no other change.
+            let others = lines().json.flatMap(Self.decoded)?.filter { $0.key != SharedSetting.tls.key }
+            return now == nil && others?.allSatisfy { $0.becomes == nil } == true
         }
+        if code != .done, let waiting { Transcript.complain("matriarch: \(waiting)\n") }
+        let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
+        if code == .done, !away.isEmpty, !conversation.invocation.has("no-wait") {
+            conversation.tell("not in force on \(away.joined(separator: ", ")) yet, which can't be reached")
+        }
+        return code
+    }
+
+    private func pendingMembers() -> [String] {
+        var poller = StatusPoller(conversation)
+        guard let report = poller.poll() else { return [] }
+        return report.members.filter { !$0.reachable && report.security?.pending.contains($0.name) == true }
+            .map(\.name)
+    }
+
+    /// What a change of `tls` or `tls_names` still waits for; nil when it is in force on all members that
+    /// can be reached.
+    private static func waiting(for change: SettingsChange, in report: StatusReport) -> String? {
+        guard change.tls != nil || change.tlsNames != nil, let security = report.security else { return nil }
+        let pending = report.members.filter { security.pending.contains($0.name) }
+        guard change.tls != nil && security.isTLSChanging || pending.contains(where: \.reachable) else {
+            return nil
+        }
+        let away = pending.filter { !$0.reachable && $0.role != .witness }.map(\.name)
+        if let first = away.first, security.isTLSChanging {
+            return "tls waits for \(away.joined(separator: ", ")), which can't be reached: bring the missing "
+                + "members back, or remove those that are gone for good (`matriarch member remove \(first)`)"
+        }
+        let names = pending.filter(\.reachable).map(\.name).joined(separator: ", ")
+        return "TLS is \(security.tls.rawValue): waiting for \(names.isEmpty ? "the primary" : names)"
     }
 
     private func lines() -> (json: [UInt8]?, code: ExitCode, complaint: String?) {

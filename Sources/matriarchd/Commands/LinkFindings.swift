@@ -1,3 +1,4 @@
+import Config
 import Consensus
 import Peers
 import Supervision
@@ -9,7 +10,23 @@ struct LinkFindings {
 
     var findings: [Finding] {
         let members = node.document?.members ?? []
-        return members.isEmpty ? seedFindings() : linkFindings(members)
+        return members.isEmpty ? seedFindings() : linkFindings(members) + replicationFindings(members)
+    }
+
+    /// Only the primary reports these, because they are about the whole cluster.
+    private func replicationFindings(_ members: [Member]) -> [Finding] {
+        guard let document = node.document, document.primary?.member == node.settings.member.id,
+            members.count(where: { $0.kind == .data }) > 1, document.security?.tls.isUsed != true,
+            node.configuration.replicationCertificates == .off
+        else { return [] }
+        let problem =
+            "replication between the members is in plain text, or with `ssl` on unverified: whoever is on "
+            + "the network can read or change the WAL"
+        let remedy =
+            document.security?.wantsTLS == true
+            ? "tls is being turned on, and waits for every data member: matriarch status"
+            : "matriarch config set tls=on"
+        return [Finding(.warning, "tls", problem, remedy: remedy)]
     }
 
     /// Reports which seeds are connected, and why others are not, while this node is in no cluster.

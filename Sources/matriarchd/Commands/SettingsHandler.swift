@@ -12,14 +12,18 @@ struct SettingsProposal: Codable {
     var reset: [String]
     /// Whether commits are to wait for synchronous standbys.
     var isQuorum: Bool
+    /// Nil from an agent of release 0.2.
+    var tls: TLSTrial?
 
     private enum CodingKeys: String, CodingKey {
         case settings = "settings"
         case reset = "reset"
         case isQuorum = "isQuorum"
+        case tls = "tls"
     }
 
-    init(_ change: SettingsChange) {
+    init(_ change: SettingsChange, security: Security? = nil) {
+        tls = TLSTrial(wanted: change.tls, rules: security?.access?.rules)
         settings = change.set
         reset = change.reset
         isQuorum = change.mode.map { $0 != .off } ?? false
@@ -93,6 +97,7 @@ final class SettingsHandler {
                 {
                     instance.trial(
                         of: proposal.settings, reset: proposal.reset, isQuorum: proposal.isQuorum,
+                        tls: proposal.tls ?? TLSTrial(),
                         within: SettingsHandler.timeout / 2)
                 }, then: done)
         } catch {
@@ -111,8 +116,9 @@ final class SettingsHandler {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
-        guard let matter = SettingsProposal(change).json else { return }
-        test(SettingsProposal(change)) { [weak self, node, peers] own in
+        let proposal = SettingsProposal(change, security: node.document?.security)
+        guard let matter = proposal.json else { return }
+        test(proposal) { [weak self, node, peers] own in
             peers.ask(.trial, about: matter, within: SettingsHandler.timeout) { answers, silent in
                 // A witness has no Postgres to test with.
                 let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []

@@ -17,7 +17,17 @@ struct Configure {
                     + "it the other role"
             )
         }
-        if !inRecovery {
+        let tls = TLSInstaller(context: context)
+        // Commits may wait for the other settings, so those are applied even if this fails.
+        let installed = Result { try tls.install(configuration, by: session) }
+        let result = try bring(session, in: context)
+        try installed.get()
+        try tls.awaitLoad()
+        return result
+    }
+
+    private func bring(_ session: Session, in context: OperationContext) throws -> PostgresOutcome.Result {
+        if configuration.isPrimary {
             let lsn = try SyncCommit(context: context).bringPrimary(configuration, session)
             try AccessRules.finish(configuration, in: context)
             try Roles(context: context).bringRoles(session, configuration.credentials)

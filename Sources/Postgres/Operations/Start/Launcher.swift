@@ -13,6 +13,7 @@ struct Launcher {
 
     func prepareStart(_ configuration: ManagedConfiguration) throws {
         try settleFiles()
+        try TLSInstaller(context: context).prepareStart(configuration)
         _ = try context.settings.write(configuration)
         let removed = try context.settings.cleanAutomaticFile()
         if !removed.isEmpty { SettingsReload(context: context).noteRemoved(removed) }

@@ -1,0 +1,83 @@
+// Checking certificate files before Postgres gets them, and whether it has loaded them.
+#include "certificates.h"
+#include "pem.h"
+
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
+// SCRAM binds a password to the channel by the hash that the certificate's signature names.
+static int names_a_hash(X509 *certificate) {
+    int hash = NID_undef;
+    return X509_get_signature_info(certificate, &hash, NULL, NULL, NULL) && hash != NID_undef;
+}
+
+int certificate_check_files(const char *certificate, const char *key, char *reason, size_t reason_bytes) {
+    ERR_clear_error();
+    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    BIO *source = key ? BIO_new_file(key, "r") : NULL;
+    EVP_PKEY *private = source ? PEM_read_bio_PrivateKey(source, NULL, no_password, NULL) : NULL;
+    const char *why = NULL;
+    int trouble = PEER_TLS_SOUND;
+    ERR_clear_error();
+    if (!context || SSL_CTX_use_certificate_chain_file(context, certificate) != 1) {
+        trouble = PEER_TLS_BAD_CERTIFICATE, why = ERR_reason_error_string(ERR_peek_error());
+    } else if (!names_a_hash(SSL_CTX_get0_certificate(context))) {
+        trouble = PEER_TLS_BAD_CERTIFICATE, why = "its signature names no hash, which SCRAM needs";
+    } else if (key && !private) {
+        trouble = PEER_TLS_BAD_KEY;
+    } else if (key && X509_check_private_key(SSL_CTX_get0_certificate(context), private) != 1) {
+        trouble = PEER_TLS_OTHER_KEY;
+    }
+    snprintf(reason, reason_bytes, "%s", why ? why : "OpenSSL can't load it");
+    EVP_PKEY_free(private), BIO_free(source), SSL_CTX_free(context);
+    ERR_clear_error();
+    return trouble;
+}
+
+int certificate_count(peer_tls_text text, int *certificates, int *lists) {
+    BIO *source = reader(text);
+    STACK_OF(X509_INFO) *all = source ? PEM_X509_INFO_read_bio(source, NULL, no_password, NULL) : NULL;
+    int is_sound = all != NULL;
+    *certificates = *lists = 0;
+    for (int place = 0; place < sk_X509_INFO_num(all); place++) {
+        *certificates += sk_X509_INFO_value(all, place)->x509 != NULL;
+        *lists += sk_X509_INFO_value(all, place)->crl != NULL;
+    }
+    sk_X509_INFO_pop_free(all, X509_INFO_free), BIO_free(source);
+    ERR_clear_error();
+    return is_sound;
+}
+
+static int asks_for(const SSL *channel, const char *authorities) {
+    STACK_OF(X509_NAME) *wanted = SSL_load_client_CA_file(authorities);
+    const STACK_OF(X509_NAME) *named = SSL_get0_peer_CA_list(channel);
+    int is_same = wanted && sk_X509_NAME_num(wanted) == sk_X509_NAME_num(named);
+    for (int place = 0; is_same && place < sk_X509_NAME_num(wanted); place++)
+        is_same = X509_NAME_cmp(sk_X509_NAME_value(wanted, place), sk_X509_NAME_value(named, place)) == 0;
+    sk_X509_NAME_pop_free(wanted, X509_NAME_free);
+    return is_same;
+}
+
+int certificate_is_served(int socket, const char *certificate, const char *authorities) {
+    static const uint8_t ssl_request[] = {0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f};
+    char answer = 0;
+    if (send(socket, ssl_request, sizeof ssl_request, MSG_NOSIGNAL) != sizeof ssl_request ||
+        recv(socket, &answer, 1, 0) != 1 || answer != 'S')
+        return 0;
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    SSL *channel = context ? SSL_new(context) : NULL;
+    BIO *source = BIO_new_file(certificate, "r");
+    X509 *wanted = source ? PEM_read_bio_X509(source, NULL, no_password, NULL) : NULL;
+    int is_served = 0;
+    if (channel && SSL_set_fd(channel, socket) && SSL_connect(channel) == 1) {
+        X509 *shown = SSL_get0_peer_certificate(channel);
+        is_served = wanted && shown && X509_cmp(wanted, shown) == 0 && asks_for(channel, authorities);
+        // After an orderly end before the startup packet Postgres logs nothing.
+        if (SSL_shutdown(channel) == 0) SSL_read(channel, &answer, 1);
+    }
+    X509_free(wanted), BIO_free(source), SSL_free(channel), SSL_CTX_free(context);
+    ERR_clear_error();
+    return is_served;
+}

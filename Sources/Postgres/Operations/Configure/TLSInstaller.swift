@@ -1,0 +1,120 @@
+internal import Glibc
+internal import Issuing
+internal import Platform
+internal import Supervision
+
+/// Writes the files of the setting `tls`, and has a running Postgres load them (docs/internals/tls.md).
+struct TLSInstaller {
+    let context: OperationContext
+
+    private var instance: PostgresInstance { context.instance }
+    private var files: TLSFiles { TLSFiles(instance) }
+
+    /// How soon a reload must show in a handshake.
+    private static let reloadTimeout = Duration.seconds(3)
+
+    func prepareStart(_ configuration: ManagedConfiguration) throws {
+        try write(configuration, by: nil)
+        try remove([files.awaited, files.unloaded])
+    }
+
+    /// Writes the files for a running Postgres, and asks it to load them if they are new.
+    func install(_ configuration: ManagedConfiguration, by session: Session) throws {
+        try write(configuration, by: session)
+        if Files.exists(files.unloaded) { try Postmaster.find(instance)?.signal(SIGHUP) }
+    }
+
+    /// Issues and writes nothing when the files are right.
+    ///
+    /// - Parameter session: nil when Postgres is stopped.
+    private func write(_ configuration: ManagedConfiguration, by session: Session?) throws {
+        guard let security = configuration.security else { return }
+        let shared = Dictionary(configuration.settings.map { ($0.name, $0.value) }) { $1 }
+        let own = OperatorTLS(instance, shared: shared)
+        guard security.tls != .off else {
+            try alter(TLSPlan.alterations(own, replacing: [:]), by: session)
+            return try remove([files.settings, files.awaited, files.unloaded])
+        }
+        try ClientTLS(instance).install(security.keys, role: configuration.credentials.replicationRole)
+        let plan = try TLSPlan(security.tls, own, instance, isRunning: session != nil)
+        let complaint = plan.complaints.isEmpty ? nil : plan.complaints.joined(separator: "; ")
+        if context.verified.isNews("certificates", complaint), let complaint { context.note(complaint) }
+
+        let authority = ClusterAuthority(security.keys)
+        let names =
+            ["localhost", "127.0.0.1", "::1"] + configuration.memberAddresses + configuration.memberNames
+            + security.tlsNames
+        let (server, trusted) = (TLSFiles.Bundle(files.server), TLSFiles.Bundle(files.trusted))
+        let serverDigest = authority.digest(of: ["\(plan.state.period)"] + names)
+        let withFormer = security.keys.isFormerValid
+        let trustedDigest = authority.digest(of: ["\(withFormer)"])
+        if server.isMade(from: serverDigest), trusted.isMade(from: trustedDigest), plan.isInstalled { return }
+
+        try Files.replace(files.unloaded, "")
+        if !trusted.isMade(from: trustedDigest) || files.state?.stage != security.tls {
+            try Files.replace(files.awaited, "")
+        }
+        if !server.isMade(from: serverDigest) {
+            let end = plan.state.period * TLSFiles.renewal + TLSFiles.lifetime
+            try server.write(digest: serverDigest, authority.server(names: names, until: end))
+        }
+        let roots = try authority.roots(withFormer: withFormer)
+        let lists = try authority.emptyRevocationLists(withFormer: withFormer)
+        try trusted.write(digest: trustedDigest, roots + lists, others: plan.otherAuthorities)
+        try Files.replace(files.settings, plan.settingsText)
+        try alter(plan.alterations, by: session)
+    }
+
+    /// Waits until a handshake shows the new files: Postgres keeps the old ones when any TLS setting is
+    /// wrong.
+    ///
+    /// - Throws: only if other members depend on the load. A primary must open even if it can't renew.
+    func awaitLoad() throws {
+        guard Files.exists(files.unloaded) else { return }
+        let limit = Deadline.after(Self.reloadTimeout)
+        while !isServed() {
+            try context.cancellation.check("loading certificates")
+            guard Deadline.isPast(limit) else {
+                Deadline.pause(.milliseconds(20))
+                continue
+            }
+            let problem =
+                "Postgres has not loaded its new TLS files: the server log has the reason before \"SSL "
+                + "configuration was not reloaded\""
+            if Files.exists(files.awaited) { throw PostgresError.refused("configuring Postgres", problem) }
+            context.note(problem)
+            break
+        }
+        try remove([files.awaited, files.unloaded])
+    }
+
+    private func isServed() -> Bool {
+        let certificate = SettingsText.values(in: files.settings)["ssl_cert_file"] ?? files.server
+        let port = UInt16(clamping: instance.port)
+        return SocketAddress.listening(on: instance.listenAddresses, port: port).contains { address in
+            guard let socket = try? Sockets.connect(to: address) else { return false }
+            defer { close(socket) }
+            guard fcntl(socket, F_SETFL, 0) == 0, (try? Sockets.setTimeouts(socket, seconds: 2)) != nil else {
+                return false
+            }
+            return CertificateCheck.isServed(on: socket, certificate: certificate, authorities: files.trusted)
+        }
+    }
+
+    private func alter(_ changes: [(name: String, value: String?)], by session: Session?) throws {
+        let question = "select current_setting('allow_alter_system', true)"
+        for (name, value) in changes {
+            if let session, try session.query(question, until: context.deadline).value != "off" {
+                try SettingOverrides(instance: instance, session: session, deadline: context.deadline)
+                    .alter(name, to: value)
+            } else {
+                try context.settings.setInAutomaticFile(name, to: value)
+            }
+            if name == "ssl" { SettingsReload(context: context).noteRemoved([name]) }
+        }
+    }
+
+    private func remove(_ paths: [String]) throws {
+        for path in paths where Files.exists(path) { try Files.removeDurably(path) }
+    }
+}

@@ -1,0 +1,144 @@
+internal import Glibc
+internal import Issuing
+internal import Platform
+internal import Supervision
+
+/// What the operator has set of TLS, in postgresql.conf, by `config set` or by ALTER SYSTEM, and whether
+/// Postgres could use it.
+struct OperatorTLS {
+    /// Why a file is of no use, and what would be right.
+    struct Unusable: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    struct Pair: Equatable {
+        let certificate: String
+        let key: String
+    }
+
+    /// The settings whose value in postgresql.auto.conf the agent may replace. It keeps the operator's in
+    /// `matriarch.NAME`.
+    static let replaceable = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file"]
+
+    private let instance: PostgresInstance
+    private let values: [String: String]
+    /// What postgresql.auto.conf holds, also the agent's values.
+    let automatic: [String: String]
+    /// What the operator has set by ALTER SYSTEM.
+    let altered: [String: String]
+
+    /// - Parameter shared: the cluster's settings; nil for those that are on disk.
+    init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
+        self.instance = instance
+        var values = SettingsText.values(in: instance.data("postgresql.conf"))
+        // Debian's package sets its placeholder certificate, which no client can verify.
+        if values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true {
+            (values["ssl_cert_file"], values["ssl_key_file"], isPlaceholder) = (nil, nil, true)
+        } else {
+            isPlaceholder = false
+        }
+        automatic = SettingsText.values(in: instance.data("postgresql.auto.conf"))
+        var altered = automatic
+        for name in Self.replaceable where automatic[name]?.contains("/\(TLSFiles.directoryName)/") == true {
+            altered[name] = automatic["matriarch.\(name)"]
+        }
+        self.altered = altered
+        self.values = values.merging(shared ?? Self.shared(at: instance)) { $1 }.merging(altered) { $1 }
+    }
+
+    static func shared(at instance: PostgresInstance) -> [String: String] {
+        SettingsText.values(in: instance.data(ClusterSettingsFile.name))
+    }
+
+    private let isPlaceholder: Bool
+
+    /// Postgres takes any prefix of its words.
+    static func isTrue(_ value: String?) -> Bool {
+        guard let word = value?.lowercased(), !word.isEmpty else { return false }
+        return word == "on" || word == "1" || "true".hasPrefix(word) || "yes".hasPrefix(word)
+    }
+
+    var isOn: Bool { Self.isTrue(values["ssl"]) }
+
+    /// Without the agents' certificate Postgres presents Debian's.
+    var hasOnlyPlaceholder: Bool { isPlaceholder && values["ssl_cert_file"] == nil }
+
+    /// The operator means clients to see a certificate of their own.
+    var namesCertificate: Bool {
+        path("ssl_cert_file") != nil || isOn && !isPlaceholder && Files.exists(instance.data("server.crt"))
+    }
+
+    private func path(_ name: String) -> String? {
+        guard let value = values[name], !value.isEmpty else { return nil }
+        return value.hasPrefix("/") ? value : instance.data(value)
+    }
+
+    private var keyFile: String { path("ssl_key_file") ?? instance.data("server.key") }
+
+    /// The certificate and key that Postgres would load by these settings.
+    func pair() throws(Unusable) -> Pair {
+        let pair = Pair(certificate: path("ssl_cert_file") ?? instance.data("server.crt"), key: keyFile)
+        let (certificate, key) = ("ssl_cert_file '\(pair.certificate)'", "ssl_key_file '\(pair.key)'")
+        _ = try read("ssl_cert_file", pair.certificate)
+        _ = try read("ssl_key_file", pair.key)
+        var status = stat()
+        let isKnown = stat(pair.key, &status) == 0
+        let forbidden: mode_t = status.st_uid == geteuid() ? 0o077 : 0o037
+        guard isKnown, [0, geteuid()].contains(status.st_uid), status.st_mode & forbidden == 0 else {
+            throw Unusable(
+                description: "\(key) must belong to \(OwnUser.name) with mode 0600, or to root with mode 0640"
+            )
+        }
+        switch CertificateCheck.problem(certificate: pair.certificate, key: isKeyLocked ? nil : pair.key) {
+        case nil: return pair
+        case .certificate(let reason):
+            throw Unusable(description: "\(certificate) is no usable certificate in PEM form: \(reason)")
+        case .key:
+            throw Unusable(description: "\(key) is no private key in PEM form, or it needs a passphrase")
+        case .mismatch: throw Unusable(description: "\(key) is not the key of \(certificate)")
+        }
+    }
+
+    private var isKeyLocked: Bool {
+        values["ssl_passphrase_command"]?.isEmpty == false
+            && (try? read("ssl_key_file", keyFile))?.contains("ENCRYPTED") == true
+    }
+
+    /// Postgres keeps its TLS files at a reload when it can't unlock the key then.
+    var preventsReload: Bool { isKeyLocked && !Self.isTrue(values["ssl_passphrase_command_supports_reload"]) }
+
+    /// The text of `ssl_ca_file`; empty without one. The revocation list is checked too.
+    func authorities() throws(Unusable) -> String {
+        if let path = path("ssl_crl_file"),
+            CertificateCheck.contents(of: try read("ssl_crl_file", path))?.revocationLists ?? 0 == 0
+        {
+            throw Unusable(description: "ssl_crl_file '\(path)' holds no revocation list in PEM form")
+        }
+        guard let path = path("ssl_ca_file") else { return "" }
+        let text = try read("ssl_ca_file", path)
+        guard CertificateCheck.contents(of: text)?.certificates ?? 0 > 0 else {
+            throw Unusable(description: "ssl_ca_file '\(path)' holds no certificate in PEM form")
+        }
+        return text
+    }
+
+    private func read(_ name: String, _ path: String) throws(Unusable) -> String {
+        var status = stat()
+        // Opening a FIFO would never end.
+        if path.contains(where: \.isNewline) || stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
+        {
+            throw Unusable(description: "\(name) '\(path)' must be a regular file, with a name of one line")
+        }
+        do { return try Self.text(of: path) } catch {
+            throw Unusable(
+                description: "\(name) '\(path)': \(error.reason): \(OwnUser.name) must be able to read it")
+        }
+    }
+
+    /// A PEM file in the form in which it can follow another.
+    static func text(of path: String) throws(SystemError) -> String {
+        let bytes = try Files.readAll(path, limit: 1 << 20)
+        let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
+        return String(decoding: bytes.dropFirst(bytes.starts(with: mark) ? 3 : 0), as: UTF8.self) + "\n"
+    }
+}

@@ -1,0 +1,69 @@
+internal import Platform
+internal import Supervision
+
+/// Tests whether TLS would still work on this member after a `config set`.
+public struct TLSTrial: Hashable, Codable, Sendable {
+    /// The new value of the setting `tls`; nil when it stays.
+    var wanted: Bool?
+    /// The cluster's access rules have `hostssl` lines.
+    var isNeededByRules: Bool
+
+    private enum CodingKeys: String, CodingKey {
+        case wanted = "wanted"
+        case isNeededByRules = "isNeededByRules"
+    }
+
+    /// - Parameter rules: the cluster's, in the syntax of pg_hba.conf.
+    public init(wanted: Bool? = nil, rules: String? = nil) {
+        self.wanted = wanted
+        isNeededByRules = (rules ?? "").split(whereSeparator: \.isNewline).contains { line in
+            line.drop { $0.isWhitespace || $0 == "\"" }.hasPrefix("hostssl")
+        }
+    }
+
+    func objection(to settings: [PostgresSetting], reset: [String], at instance: PostgresInstance) -> String?
+    {
+        let touched = (settings.map(\.name) + reset).filter { $0.hasPrefix("ssl") }
+        // During a clone there are no files to go by.
+        guard wanted != nil || !touched.isEmpty, Files.exists(instance.data("postgresql.conf")) else {
+            return nil
+        }
+        let given = Dictionary(settings.map { ($0.name, $0.value) }) { $1 }
+        let isOn = wanted ?? (TLSFiles(instance).state != nil)
+        if isOn, let value = given["ssl"], !OperatorTLS.isTrue(value) {
+            return "ssl: it stays on while tls is on. To do without TLS: `matriarch config set tls=off`"
+        }
+        let kept = OperatorTLS.shared(at: instance).filter { !reset.contains($0.key) }
+        let own = OperatorTLS(instance, shared: kept.merging(given) { $1 })
+        do {
+            let namesPair = given["ssl_cert_file"] != nil || given["ssl_key_file"] != nil
+            let halvesPair = touched.contains("ssl_key_file") && own.namesCertificate
+            if namesPair || halvesPair { _ = try own.pair() }
+            if given["ssl_ca_file"] != nil || given["ssl_crl_file"] != nil { _ = try own.authorities() }
+        } catch { return error.description }
+        if isOn {
+            guard own.preventsReload else { return nil }
+            return "ssl_key_file has a passphrase, so Postgres could load no new certificate: set "
+                + "ssl_passphrase_command_supports_reload=on, or use a key without one"
+        }
+        return instance.replicationTLS == nil ? objectionWithoutAgents(own) : nil
+    }
+
+    private func objectionWithoutAgents(_ own: OperatorTLS) -> String? {
+        guard own.isOn else {
+            guard isNeededByRules else { return nil }
+            return
+                "the access rules have hostssl lines, which need TLS: change them first (`matriarch access "
+                + "set`), or set ssl=on with ssl_cert_file and ssl_key_file"
+        }
+        do {
+            if !own.hasOnlyPlaceholder { _ = try own.pair() }
+            _ = try own.authorities()
+            return nil
+        } catch {
+            let remedy = wanted == false ? "add ssl=off" : "`matriarch config set tls=on`, which needs none"
+            return "ssl=on needs a usable certificate while tls is off: \(error). Set ssl_cert_file and "
+                + "ssl_key_file, or \(remedy)"
+        }
+    }
+}
