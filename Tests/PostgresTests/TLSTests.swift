@@ -128,8 +128,8 @@ import Testing
 
                 try a.configure(.at(.off))
                 let automatic = try Files.readText(a.postgres.data("postgresql.auto.conf"))
-                #expect(
-                    automatic.contains("ssl_ca_file = '\(room)/ca.crt'") && !automatic.contains("matriarch"))
+                #expect(automatic.contains("\nssl_ca_file = '\(room)/ca.crt'"))
+                #expect(!automatic.contains("matriarch.ssl") && !automatic.contains(TLSFiles.directoryName))
             }
         }
     }
