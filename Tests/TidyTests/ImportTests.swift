@@ -32,8 +32,8 @@ import Testing
 
     /// C libraries are behind one door each, so that their pitfalls are known in one place.
     @Test(arguments: [
-        ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]), ("COpenSSL", ["Peers"]),
-        ("CMicroHTTP", ["HTTP"]),
+        ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]),
+        ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]),
     ])
     func aCLibraryHasItsDoor(library: String, doors: [String]) {
         for file in SourceFile.programs where Self.imports(of: file).contains(library) {

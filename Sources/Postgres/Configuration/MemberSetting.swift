@@ -43,6 +43,7 @@ public struct MemberSetting: Hashable, Codable, Sendable {
                      regexp_replace(sourcefile, '.*/', '') as file
               from pg_file_settings
               where name !~ '^matriarch[.]' and sourcefile not like '%/\(SettingOverrides.fileName)'
+                    and sourcefile not like '%/\(TLSFiles.settingsName)'
               order by lower(name), seqno desc) f
              left join pg_settings s on lower(s.name) = f.name
         where f.file = '\(ClusterSettingsFile.name)' or f.file !~ '^matriarch(_.*)?[.]conf$'

@@ -84,6 +84,7 @@ final class Doctor {
         // Without a cluster there is no Postgres to ask.
         guard configuration.nodeKind == .data, !members.isEmpty else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
+        findings += configuration.postgresInstance.tlsFindings
         let begun = BootClock.now()
         var left: Duration { budget - .nanoseconds(BootClock.now() - begun) }
         findings += configuration.postgresInstance.accessFindings(within: budget / 2)

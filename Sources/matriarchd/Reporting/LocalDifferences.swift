@@ -62,6 +62,8 @@ struct LocalDifferences {
         // The default of primary_region is this node's region, which says nothing of where the primary should
         // be.
         if !configuration.isSet("primary_region") { cluster.primaryRegion = configuration.primaryRegion }
+        // The default of tls is for new clusters. `doctor` tells an older cluster how to turn it on.
+        if !configuration.isSet("tls") { cluster.tls = configuration.tls }
         let values = configuration.changes(to: cluster).map { change in
             let place = "\(configuration.origin(of: change.key))"
             return
