@@ -49,7 +49,8 @@ extension CommandTable {
             details: """
                 Both are named after APP, in lower case and with _ for -. Prints DATABASE_URL with a new
                 password and all members; with --format single, or where no agent runs, only this node.
-                An application that was detached gets its database and objects back.
+                An application that was detached gets its database and objects back. Other roles
+                can't connect to that database, unless release 0.2 created the cluster.
                 """,
             operand: app, flags: [superuser, urlFormat]),
         CommandEntry(
@@ -63,7 +64,7 @@ extension CommandTable {
 }
 
 extension CommandEntry {
-    /// Done by the program itself, which needs the operator's password for it.
+    /// The program sends the agent an `account request` for it, or logs in to Postgres itself.
     fileprivate init(
         id: CommandID, summary: String, details: String, operand: CommandOperand? = nil,
         flags: [CommandFlag] = []

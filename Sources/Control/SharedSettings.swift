@@ -15,11 +15,6 @@ public struct SharedSettingLine: Codable, Hashable, Sendable {
         self.value = value
         self.becomes = becomes
     }
-
-    /// As everybody may see it: with a dot in the name the value may be an application's secret.
-    public var forEverybody: SharedSettingLine {
-        key.contains(".") ? SharedSettingLine(key: key, value: "(hidden)") : self
-    }
 }
 
 /// Why a change of the shared settings makes no sense.

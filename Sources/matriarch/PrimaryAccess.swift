@@ -1,5 +1,6 @@
 import Config
 import Control
+import Glibc
 import Platform
 import Postgres
 
@@ -19,19 +20,32 @@ struct PrimaryAccess {
                     .refused, "proxy_port is 0 on this node",
                     "this command reaches the primary through that port; set it, or use another node")
             }
-            let given = ChildProcess.ownEnvironment
             let listen = configuration.listenAddress
-            let user = given["PGUSER"] ?? configuration.operatorRole
-            var parameters = [
-                // The socket leads past a pooler, which may know neither role nor database.
-                "host": configuration.proxySocketDirectory ?? (listen == "*" ? "127.0.0.1" : listen),
-                "port": String(configuration.proxyPort), "dbname": "postgres", "user": user,
-            ]
-            parameters["password"] =
-                given["PGPASSWORD"] ?? (user == configuration.operatorRole ? operatorPassword : nil)
-            return parameters
+            // The socket leads past a pooler, which may know neither role nor database.
+            let host = configuration.proxySocketDirectory ?? (listen == "*" ? "127.0.0.1" : listen)
+            return parameters(host: host, port: configuration.proxyPort)
         }
     }
+
+    private func parameters(host: String, port: Int) -> [String: String] {
+        let given = ChildProcess.ownEnvironment
+        let user = given["PGUSER"] ?? configuration.operatorRole
+        var parameters = ["host": host, "port": String(port), "dbname": "postgres", "user": user]
+        parameters["password"] =
+            given["PGPASSWORD"] ?? (user == configuration.operatorRole ? operatorPassword : nil)
+        return parameters
+    }
+
+    /// The caller has named a password, or another role than the operator's.
+    var isLoginGiven: Bool {
+        let given = ChildProcess.ownEnvironment
+        return given["PGPASSWORD"] != nil || given["PGUSER"].map { $0 != configuration.operatorRole } ?? false
+    }
+
+    var controlSocket: String { ControlServer.socketPath(configuration.runtimeDirectory) }
+
+    /// The caller is root or the agent's user.
+    var isPrivileged: Bool { geteuid() == 0 || (try? Files.owner(of: controlSocket))?.uid == geteuid() }
 
     /// Only root and the agent's user can read the password file.
     private var operatorPassword: String? {
@@ -39,13 +53,22 @@ struct PrimaryAccess {
     }
 
     /// Opens a session on the primary.
-    func accounts() throws(PostgresError) -> Accounts {
+    func accounts() throws(PostgresError) -> Accounts { try accounts(parameters) }
+
+    /// Opens a session on one member's own Postgres.
+    func accounts(host: String, port: Int) throws(PostgresError) -> Accounts {
+        try accounts(parameters(host: host, port: port), loginTime: .seconds(5))
+    }
+
+    private func accounts(_ parameters: [String: String], loginTime: Duration? = nil) throws(PostgresError)
+        -> Accounts
+    {
         try Accounts(
             parameters,
             neededRoles: [
                 configuration.operatorRole, configuration.adminRole, configuration.replicationRole,
             ],
-            loginTime: configuration.loginTime)
+            loginTime: loginTime ?? configuration.loginTime)
     }
 }
 
@@ -91,10 +114,11 @@ extension PostgresError {
         }
     }
 
-    private static let whoMay = "\nrun this as root or as the agent's user, or set PGUSER and PGPASSWORD"
+    private static let whoMay =
+        "\nrun this as root or as the agent's user while matriarchd runs, or set PGUSER and PGPASSWORD"
 
     /// The server's first message. After a refusal with TLS, libpq tries without and appends a second one.
-    private var serverMessage: String {
+    var serverMessage: String {
         let end = message.firstRange(of: " connection to server at ")?.lowerBound ?? message.endIndex
         return String(message[..<end])
     }

@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 
 @testable import Control
+@testable import matriarchd
 
 struct SharedSettingsTests {
     @Test func theTableAndTheEnumNameTheSameSharedSettings() {
@@ -58,7 +59,13 @@ struct SharedSettingsTests {
     }
 
     @Test func whoMayOnlyLookSeesNoSecretOfAnApplication() {
-        #expect(SharedSettingLine(key: "app.key", value: "s3cret").forEverybody.value == "(hidden)")
+        for key in [
+            "app.key", "archive_command", "restore_command", "archive_cleanup_command",
+            "recovery_end_command",
+            "ssl_passphrase_command", "primary_conninfo",
+        ] {
+            #expect(SharedSettingLine(key: key, value: "s3cret").forEverybody.value == "(hidden)")
+        }
         #expect(SharedSettingLine(key: "work_mem", value: "8MB").forEverybody.value == "8MB")
     }
 

@@ -23,6 +23,7 @@ extension Accounts {
         let verifier = try session.verifier(of: password, for: name)
         let role = try Identifier.quoted(name)
         let detached = try Identifier.quoted(Accounts.detachedName(name))
+        let isIsolated = try isolatesApplications()
         var undoing: [String] = []
         do throws(PostgresError) {
             if kept.role == nil {
@@ -30,18 +31,30 @@ extension Accounts {
                 undoing.append("drop role \(detached)")
             }
             if !kept.hasDatabase {
-                try ask("create database \(role) owner \(detached)")
+                // A session that got in before the database is isolated would stay.
+                try ask("create database \(role) owner \(detached) allow_connections \(!isIsolated)")
                 undoing.append("drop database \(role)")
             }
             let may = isSuperuser || kept.role?.isSuperuser == true
             let attributes = "login \(may ? "" : "no")superuser password '\(verifier)'"
-            try askAtOnce(["alter role \(detached) rename to \(role)", "alter role \(role) \(attributes)"])
+            let opening = ["alter role \(detached) rename to \(role)", "alter role \(role) \(attributes)"]
+            let isolating = [
+                "revoke connect, temporary on database \(role) from public",
+                "grant connect, temporary on database \(role) to \(role)",
+                "alter database \(role) allow_connections true",
+            ]
+            try askAtOnce(opening + (isIsolated ? isolating : []))
         } catch {
             // If the session is lost, this fails too, and the next attempt finds the leftovers.
             for statement in undoing.reversed() { _ = try? ask(statement) }
             throw error
         }
         return password
+    }
+
+    private func isolatesApplications() throws(PostgresError) -> Bool {
+        if let cluster { return cluster.isolatesApplications }
+        return try RoleMarker.isolatesApplications(by: session, until: Deadline.after(.seconds(10)))
     }
 
     /// Finds the role and database of a detached app. The call is refused when the name is taken.

@@ -1,4 +1,5 @@
 internal import Platform
+internal import Supervision
 
 /// The roles and databases of a cluster, looked after through a session with its primary.
 ///
@@ -13,6 +14,13 @@ public struct Accounts {
     /// These roles are never dropped or renamed.
     private let neededRoles: Set<String>
     let session: Session
+    let cluster: Cluster?
+
+    /// What an agent knows from the cluster's document, and a client does not.
+    struct Cluster {
+        let credentials: Credentials
+        let isolatesApplications: Bool
+    }
 
     /// Connects.
     ///
@@ -23,8 +31,16 @@ public struct Accounts {
     public init(
         _ target: [String: String], neededRoles: Set<String>, loginTime: Duration
     ) throws(PostgresError) {
+        try self.init(target, neededRoles: neededRoles, loginTime: loginTime, cluster: nil)
+    }
+
+    init(
+        _ target: [String: String], neededRoles: Set<String>, loginTime: Duration, cluster: Cluster?
+    ) throws(PostgresError) {
+        // Under this name a switchover drains the session as a client's.
         let own = [
-            "application_name": "matriarch", "options": Accounts.settings,
+            "application_name": "matriarch",
+            "options": (target["options"] ?? SessionOptions.ofEveryMajor) + Accounts.settings,
             // Names are the same bytes in every database, whatever its encoding: nothing may convert them.
             "client_encoding": "SQL_ASCII",
         ]
@@ -37,14 +53,24 @@ public struct Accounts {
             _ = try session.query("set transaction_timeout = 0", until: Deadline.after(loginTime))
         }
         self.parameters = parameters
-        self.loginTime = loginTime
+        (self.loginTime, self.cluster) = (loginTime, cluster)
         self.neededRoles = neededRoles.union([target["user"]].compactMap(\.self))
     }
 
     /// Acknowledged changes are durable, whatever is set for the role. The server times out lock waits only,
     /// because a commit that is cancelled while it waits for standbys would be reported as done.
-    private static let settings =
-        SessionOptions.ofEveryMajor + SessionOptions.text(["synchronous_commit=on", "lock_timeout=10s"])
+    private static let settings = SessionOptions.text(["synchronous_commit=on", "lock_timeout=10s"])
+
+    /// Tries a login.
+    ///
+    /// - Returns: the error if Postgres refuses the role or its password; nil after any other end.
+    public static func refusal(of login: [String: String], within time: Duration) -> PostgresError? {
+        let parameters = login.merging(["application_name": "matriarch"]) { $1 }
+        do {
+            _ = try Session.open(parameters, until: Deadline.after(time))
+            return nil
+        } catch { return error.state?.isAuthorization == true ? error : nil }
+    }
 
     // MARK: users
 
@@ -193,15 +219,20 @@ public struct Accounts {
         return databases
     }
 
-    /// - Parameter owner: nil stands for the connected role.
+    /// - Parameter owner: nil stands for the connected role; in an agent for the operator's, while it exists.
     public func createDatabase(_ name: String, owner: String?) throws(PostgresError) {
         let database = try Identifier.quoted(name)
-        guard let owner else {
+        guard let owner = owner == nil ? try existingOperatorRole() : owner else {
             try ask("create database \(database)")
             return
         }
         let role = try Identifier.quoted(owner)
         try ask("create database \(database) owner \(role)")
+    }
+
+    private func existingOperatorRole() throws(PostgresError) -> String? {
+        guard let role = cluster?.credentials.operatorRole else { return nil }
+        return try ask("select rolname from pg_roles where rolname = $1::text", [role]).value
     }
 
     /// - Parameter isForced: ends the sessions in it, for which it is refused otherwise.
@@ -245,14 +276,15 @@ public struct Accounts {
     /// - Throws: also for a role that must not be changed here.
     func findRole(_ name: String, _ doing: String) throws(PostgresError) -> Role? {
         let quoted = try Identifier.quoted(name)
-        // OIDs below that number belong to built-in roles and the bootstrap superuser. The pg_hba rules name
-        // the cluster's roles, whatever this node's settings call them.
+        // OIDs below that number belong to built-in roles and the bootstrap superuser. A client learns the
+        // agents' roles from their lines in pg_hba, whatever this node's settings call them.
         let rows = try ask(
             """
-            select oid, rolcanlogin, oid < 16384 or rolname in
-                   (select unnest(user_name) from pg_hba_file_rules), rolsuper
+            select oid, rolcanlogin, oid < 16384 or $2::boolean and rolreplication and rolname in
+                   (select unnest(user_name) from pg_hba_file_rules where database @> '{all,replication}'),
+                   rolsuper
             from pg_roles where rolname = $1::text
-            """, [name])
+            """, [name, cluster == nil ? "t" : "f"])
         guard let row = rows.first, let oid = row[0] else { return nil }
         if row[2] == "t" || neededRoles.contains(name) {
             throw PostgresError.refused(doing, "the cluster needs that role, or it is your own")
@@ -263,20 +295,15 @@ public struct Accounts {
     /// When this returns, the role has no session on the primary and cannot open one.
     func shutOut(_ role: Role) throws(PostgresError) {
         try ask("alter role \(role.quoted) nologin")
-        do throws(PostgresError) { try Accounts.end(RoleID(oid: role.oid), in: session) } catch {
+        do throws(PostgresError) { try endSessions(of: RoleID(oid: role.oid)) } catch {
             try letIn(role)
             throw error
         }
     }
 
-    /// Ends a role's remaining sessions on a standby, once the standby knows that the role may not log in.
-    public func endSessions(of role: RoleID, at host: String, port: Int) throws(PostgresError) {
-        let target = parameters.merging(["host": host, "port": String(port)]) { $1 }
-        try Accounts.end(role, in: try Session.open(target, until: Deadline.after(.seconds(5))))
-    }
-
-    /// The sessions are ended repeatedly, because a login may have been in progress.
-    private static func end(_ role: RoleID, in session: Session) throws(PostgresError) {
+    /// Ends a role's sessions until the server, which may be a standby, knows that the role may not log in.
+    /// They are ended repeatedly, because a login may have been in progress.
+    func endSessions(of role: RoleID) throws(PostgresError) {
         let deadline = Deadline.after(.seconds(20))
         let ending = """
             select (select count(pg_terminate_backend(pid)) from pg_stat_activity

@@ -32,11 +32,12 @@ struct AgentDatabase {
         limit 5
         """
 
-    /// Records which databases exist now. Only one thread may call this.
+    /// Records which databases and superusers exist now. Only one thread may call this.
     func remember(by session: Session, until deadline: Int64) throws {
         let names = try session.query(Self.question, until: deadline).cells.compactMap { $0[0] }
         let text = names.map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
+        try SpareLogin(instance: instance).remember(by: session, until: deadline)
     }
 
     /// Creates the spare database on a primary.
@@ -86,22 +87,16 @@ extension Session {
 extension PostgresInstance {
     /// A session as the agent's own role, in whichever database takes it.
     ///
-    /// While that role may not log in, or is no superuser, it is one as the operator's. A standby can't mend
-    /// the role, and without a session it would never follow the primary that has.
+    /// While that role may not log in, or is no superuser, it is one as another superuser. A standby can't
+    /// mend the role, and without a session it would never follow the primary that has.
     ///
     /// - Parameter settings: `name=value`, in place of the agent's usual ones.
     func openSession(_ settings: [String] = [], until deadline: Int64) throws(PostgresError) -> Session {
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(settings)
         do { return try openSession(with: parameters, until: deadline) } catch {
-            guard let state = error.state, state.isAuthorization || state.code == "42501", let spareLogin,
-                let password = try? Files.readText(spareLogin.passwordFile)
-            else { throw error }
-            parameters["user"] = spareLogin.role
-            parameters["password"] = password.filter { !$0.isNewline }
-            // The error of the agent's own role is the one that the operator must see.
-            guard let session = try? openSession(with: parameters, until: deadline) else { throw error }
-            return session
+            guard error.state?.isLockout == true else { throw error }
+            return try SpareLogin(instance: self).open(parameters, after: error, until: deadline)
         }
     }
 

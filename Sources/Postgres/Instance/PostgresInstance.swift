@@ -3,16 +3,6 @@ internal import Platform
 
 /// The paths and fixed settings of the local Postgres: all that is known of it before it runs.
 public struct PostgresInstance: Hashable, Sendable {
-    public struct SpareLogin: Hashable, Sendable {
-        let role: String
-        let passwordFile: String
-
-        public init(role: String, passwordFile: String) {
-            self.role = role
-            self.passwordFile = passwordFile
-        }
-    }
-
     public var dataDirectory: String
     public var binDirectory: String
     /// Where `pg_wal` lies, when the operator wants it on a disk of its own.
@@ -28,8 +18,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var clusterName: String
     /// This role is used until the data directory itself says which role is the agent's.
     public var adminRole: String
-    /// The agent's way in while somebody has locked its own role out: the operator's role, by its password.
-    public var spareLogin: SpareLogin?
+    /// The superuser that `SpareLogin` tries where it knows of no other; nil turns that way in off.
+    public var operatorRole: String?
     /// A pooler before Postgres is told to pause while the primary changes.
     public var hasPooler = false
     /// Nil where members authenticate each other by password alone.
@@ -122,7 +112,8 @@ public struct PostgresInstance: Hashable, Sendable {
     }
 
     static func lastLines(_ text: String) -> String {
-        text.split(whereSeparator: \.isNewline).suffix(4).joined(separator: " | ")
+        text.split(whereSeparator: \.isNewline).suffix(4).map { SecretSettings.hidden(in: $0) }
+            .joined(separator: " | ")
     }
 }
 

@@ -7,7 +7,9 @@ internal import Synchronization
 /// configuration, and which notes the operator has seen.
 final class Verified: Sendable {
     private struct State {
-        /// The passwords as they were when all of them worked.
+        /// Those of the last `configure` as primary.
+        var credentials: Credentials?
+        /// The replication password as it was when it worked.
         var passwords: KeptPasswords?
         /// The value by which commits wait and which every walsender uses.
         var syncStandbys: SyncStandbysInForce?
@@ -21,7 +23,14 @@ final class Verified: Sendable {
 
     private let state = Mutex(State())
 
-    var credentials: Credentials? { state.withLock { $0.passwords?.credentials } }
+    var credentials: Credentials? { state.withLock { $0.credentials } }
+    func note(_ credentials: Credentials) { state.withLock { $0.credentials = credentials } }
+    func forgetCredentials() { state.withLock { $0.credentials = nil } }
+
+    /// Whether this password has worked before, under any verifier.
+    func hasWorked(_ kept: KeptPasswords) -> Bool {
+        state.withLock { $0.passwords?.password == kept.password }
+    }
     func holds(_ passwords: KeptPasswords) -> Bool { state.withLock { $0.passwords == passwords } }
     func note(_ passwords: KeptPasswords) { state.withLock { $0.passwords = passwords } }
 

@@ -4,7 +4,8 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch user …`, `database …`, `attach` and `detach`: this program itself asks the primary, in SQL.
+/// `matriarch user …`, `database …`, `attach` and `detach`. The primary's agent does the work. This program
+/// does it itself, in SQL, for a caller with a login of its own and where the agents can't.
 struct AccountCommand {
     let conversation: Conversation
     let configuration: Configuration
@@ -25,7 +26,15 @@ struct AccountCommand {
         return .done
     }
 
-    private func accounts() throws(PostgresError) -> Accounts { try PrimaryAccess(configuration).accounts() }
+    private var access: PrimaryAccess { PrimaryAccess(configuration) }
+    private var asksAgent: Bool { access.isPrivileged && !access.isLoginGiven }
+
+    @discardableResult
+    private func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {
+        let agent = AgentAccounts(conversation, holdTime: configuration.proxyHoldTime)
+        if asksAgent, let outcome = try agent.perform(request) { return outcome }
+        return try access.accounts().perform(request)
+    }
 
     /// Prints a line for people, or the one value of `--json`.
     private func tell(_ line: String, _ receipt: Receipt) {
@@ -38,10 +47,15 @@ struct AccountCommand {
     }
 
     /// Ends the role's sessions on the standbys, which dropping the role on the primary does not do.
-    private func endElsewhere(_ role: Accounts.RoleID, _ accounts: Accounts) {
+    private func endElsewhere(after outcome: AccountOutcome) {
+        guard let role = outcome.roleID else { return }
+        let request = AccountRequest(.endSessions, role)
+        let agent = AgentAccounts(conversation, holdTime: .zero)
         for member in conversation.status()?.members ?? [] where member.role == .replica {
+            // This request may be repeated, and a standby may serve readers while its agent is away.
+            if asksAgent, (try? agent.perform(request, on: member.name)) != nil { continue }
             do throws(PostgresError) {
-                try accounts.endSessions(of: role, at: member.address, port: member.postgresPort)
+                _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)
             } catch {
                 Transcript.complain(
                     "matriarch: could not end the user's sessions on \(member.name): \(error.advice)\n")
@@ -53,7 +67,7 @@ struct AccountCommand {
 
     func listUsers() -> ExitCode {
         attempt { () throws(PostgresError) in
-            let users = try accounts().users()
+            let users = try perform(AccountRequest(.listUsers)).users
             if invocation.wantsJSON { return StandardOutput.say(jsonOf: users) }
             let rows = users.map { [$0.username, "\($0.superuser)", $0.databases.joined(separator: ",")] }
             show(["USERNAME", "SUPERUSER", "DATABASES"], rows)
@@ -64,7 +78,9 @@ struct AccountCommand {
         attempt { () throws(PostgresError) in
             let chosen = try chosenPassword()
             let password = chosen ?? SecureRandom.password()
-            try accounts().createUser(name, password: password, isSuperuser: invocation.has("superuser"))
+            var request = AccountRequest(.createUser, name)
+            (request.password, request.isSuperuser) = (password, invocation.has("superuser"))
+            try perform(request)
             if chosen == nil {
                 tell("password: \(password)", .user(name, password: password))
             } else {
@@ -75,8 +91,7 @@ struct AccountCommand {
 
     func dropUser() -> ExitCode {
         attempt { () throws(PostgresError) in
-            let accounts = try accounts()
-            endElsewhere(try accounts.dropUser(name), accounts)
+            endElsewhere(after: try perform(AccountRequest(.dropUser, name)))
             tell("user \(name) is dropped", .user(name))
         }
     }
@@ -98,7 +113,7 @@ struct AccountCommand {
 
     func listDatabases() -> ExitCode {
         attempt { () throws(PostgresError) in
-            let databases = try accounts().databases()
+            let databases = try perform(AccountRequest(.listDatabases)).databases
             if invocation.wantsJSON { return StandardOutput.say(jsonOf: databases) }
             let rows = databases.map { [$0.name, $0.owner, $0.size, $0.users.joined(separator: ",")] }
             show(["DATABASE", "OWNER", "SIZE", "USERS"], rows)
@@ -107,7 +122,9 @@ struct AccountCommand {
 
     func createDatabase() -> ExitCode {
         attempt { () throws(PostgresError) in
-            try accounts().createDatabase(name, owner: invocation["owner"])
+            var request = AccountRequest(.createDatabase, name)
+            request.owner = invocation["owner"]
+            try perform(request)
             tell("database \(name) is created", .database(name))
         }
     }
@@ -115,7 +132,9 @@ struct AccountCommand {
     func dropDatabase() -> ExitCode {
         guard isAgreed() else { return .refused }
         return attempt { () throws(PostgresError) in
-            try accounts().dropDatabase(name, isForced: invocation.has("force"))
+            var request = AccountRequest(.dropDatabase, name)
+            request.isForced = invocation.has("force")
+            try perform(request)
             tell("database \(name) is dropped", .database(name))
         }
     }
@@ -137,10 +156,17 @@ struct AccountCommand {
         return attempt { () throws(PostgresError) in
             let app = invocation["app"] ?? ""
             let name = Accounts.name(ofApp: app)
+            guard configuration.proxyPort != 0 else {
+                throw PostgresError(
+                    .refused, "proxy_port is 0 on this node",
+                    "the application's URL names that port; set it, or use another node")
+            }
             // The status is fetched first, so that nothing can fail between setting the password and printing
             // it.
             let members = conversation.status().map { ConnectionURL.hosts($0, nearTo: nil) } ?? []
-            let password = try accounts().attach(name, isSuperuser: invocation.has("superuser"))
+            var request = AccountRequest(.attach, name)
+            request.isSuperuser = invocation.has("superuser")
+            let password = try perform(request).password ?? ""
             if members.isEmpty {
                 Transcript.complain(
                     "matriarch: the agent did not list the members, so the URL names only this node\n")
@@ -165,8 +191,7 @@ struct AccountCommand {
             let app = invocation["app"] ?? ""
             let name = Accounts.name(ofApp: app)
             let owner = Accounts.detachedName(name)
-            let accounts = try accounts()
-            endElsewhere(try accounts.detach(name), accounts)
+            endElsewhere(after: try perform(AccountRequest(.detach, name)))
             tell(
                 "\(app) is detached. Its database \(name) stays, and belongs to \(owner)",
                 .detached(app: app, database: name, owner: owner))

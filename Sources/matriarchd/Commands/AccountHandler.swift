@@ -1,10 +1,61 @@
+import Consensus
 import Control
+import FoundationEssentials
 import Platform
+import Postgres
+import Supervision
 
+/// `account request`: passes each step of a command on roles or databases to the member that does the work,
+/// and answers the steps that other members pass on.
 final class AccountHandler {
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {}
+    /// How long a member has for one step.
+    private static let timeout = AccountJobs.longestWait + .seconds(3)
 
-    func take(_ call: ControlCall) { call.fail(.refused, "not built") }
+    private let node: any NodeView
+    private let peers: PeerQuestions
+    private let jobs: AccountJobs
 
-    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {}
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        self.node = node
+        self.peers = peers
+        jobs = AccountJobs(node: node, loop: loop)
+    }
+
+    func take(_ call: ControlCall) {
+        guard let matter = call.arguments["matter"], let step: AccountStep = Self.decoded(matter) else {
+            return call.fail(.usage, "the request on roles or databases is not understood")
+        }
+        guard let member = step.member.map({ MemberID($0) }) ?? node.openPrimary else {
+            return call.reply(AccountProgress(.notNow, "the cluster has no primary that takes writes"))
+        }
+        let reply = { (progress: AccountProgress) in
+            var progress = progress
+            progress.member = member.name
+            call.reply(progress)
+        }
+        if member == node.settings.member.id { return jobs.take(step, reply) }
+        if step.ticket == nil, isOlder(member) { return reply(AccountProgress(.olderAgent)) }
+        peers.ask(.accounts, about: matter, only: [member], within: Self.timeout) { answers, _ in
+            let silence = AccountProgress(.silent, "the agent of \(member) does not answer")
+            reply(answers.first.flatMap { Self.decoded($0.text) } ?? silence)
+        }
+    }
+
+    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {
+        let say = { (progress: AccountProgress) in
+            if let json = try? ControlCall.json(progress) { reply(String(decoding: json, as: UTF8.self)) }
+        }
+        guard let step: AccountStep = Self.decoded(matter) else { return say(AccountProgress(.olderAgent)) }
+        jobs.take(step, say)
+    }
+
+    /// Releases before 0.3 ignore the question.
+    private func isOlder(_ member: MemberID) -> Bool {
+        let version = node.status().members.first { $0.name == member.name }?.agentVersion ?? ""
+        return version.hasPrefix("0.1.") || version.hasPrefix("0.2.")
+    }
+
+    private static func decoded<Value: Decodable>(_ json: String) -> Value? {
+        try? JSONDecoder().decode(Value.self, from: Data(json.utf8))
+    }
 }

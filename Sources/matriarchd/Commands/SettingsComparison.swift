@@ -1,3 +1,4 @@
+import Control
 import Postgres
 import Supervision
 
@@ -89,5 +90,12 @@ struct SettingsComparison {
                     + "changes with the primary",
                 remedy: "matriarch config set \(name)=…, and remove it from the members' own files")
         }
+    }
+}
+
+extension SharedSettingLine {
+    /// As everybody may see it.
+    var forEverybody: SharedSettingLine {
+        SecretSettings.contains(key) ? SharedSettingLine(key: key, value: SecretSettings.placeholder) : self
     }
 }

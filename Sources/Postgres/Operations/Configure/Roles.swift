@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Keeps the cluster's three roles as the agents need them (docs/internals/postgres.md: Roles).
+/// Keeps the agents' two roles as they need them, and sets the password of the operator's role once for each
+/// revision (docs/internals/postgres.md: Roles).
 struct Roles {
     let context: OperationContext
 
@@ -12,7 +13,8 @@ struct Roles {
     func openMendingSession(_ credentials: Credentials?) throws -> Session {
         var session = try context.openSession()
         if Files.exists(instance.standbySignal) { return session }
-        if let credentials, session.user == credentials.operatorRole, session.user != credentials.adminRole,
+        if let credentials, session.user != credentials.adminRole,
+            session.user != instance.localParameters["user"],
             try bring(credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
@@ -26,9 +28,20 @@ struct Roles {
         }
     }
 
-    func bringRoles(_ session: Session, _ credentials: Credentials) throws {
-        let known = try attributes(of: credentials, session)
-        try bring(credentials.operatorRole, known, superuser: true, session)
+    func bringRoles(_ session: Session, _ configuration: ManagedConfiguration) throws {
+        context.verified.note(configuration.credentials)
+        let known = try attributes(of: configuration.credentials, session)
+        try bringOwnRoles(session, configuration.credentials, known)
+        try setOperatorPassword(session, configuration, known)
+    }
+
+    /// Repairs the agents' roles between two configurations.
+    func bringOwnRoles(_ session: Session, _ credentials: Credentials) throws {
+        try bringOwnRoles(session, credentials, try attributes(of: credentials, session))
+    }
+
+    private func bringOwnRoles(_ session: Session, _ credentials: Credentials, _ known: [String: Role]) throws
+    {
         try bring(credentials.adminRole, known, superuser: true, session)
         try bring(credentials.replicationRole, known, superuser: false, session)
         var failure: String?
@@ -43,18 +56,43 @@ struct Roles {
                 + "privilege: \(error)"
         }
         if context.verified.isNews("rights", failure), let failure { context.note(failure) }
-        try bringPasswords(session, credentials)
+        try bringReplicationPassword(session, credentials)
     }
 
-    /// For each role: whether it is a superuser, may replicate, and may log in.
-    private func attributes(of credentials: Credentials, _ session: Session) throws -> [String: [Bool]] {
+    private struct Role {
+        /// Whether it is a superuser, may replicate, and may log in.
+        let rights: [Bool]
+        let comment: String?
+    }
+
+    private func attributes(of credentials: Credentials, _ session: Session) throws -> [String: Role] {
         let rows = try session.query(
             """
-            select rolname, rolsuper, rolreplication,
+            select rolname, shobj_description(oid, 'pg_authid'), rolsuper, rolreplication,
                    rolcanlogin and coalesce(rolvaliduntil > now(), true) and (rolsuper or rolconnlimit = -1)
             from pg_roles where rolname = any(array[$1, $2, $3])
             """, credentials.roles, until: context.deadline)
-        return Dictionary(rows.cells.map { ($0[0] ?? "", $0.dropFirst().map { $0 == "t" }) }) { $1 }
+        let roles = rows.cells.map { row in
+            (row[0] ?? "", Role(rights: row.dropFirst(2).map { $0 == "t" }, comment: row[1]))
+        }
+        return Dictionary(roles) { $1 }
+    }
+
+    /// Whatever else the operator has done to that role stands.
+    private func setOperatorPassword(
+        _ session: Session, _ configuration: ManagedConfiguration, _ known: [String: Role]
+    ) throws {
+        let (credentials, marker) = (configuration.credentials, RoleMarker.text(configuration))
+        let (role, before) = (credentials.operatorRole, known[credentials.adminRole]?.comment)
+        if before == marker { return }
+        let verifier = try session.verifier(of: credentials.operatorPassword, for: role)
+        // In adopted data a role of that name may be anything.
+        let isNew = known[role] == nil || !RoleMarker.isMarker(before)
+        let first = isNew ? Self.repair(known[role], superuser: true).map { $0 + "; " } : nil
+        // Statements that are sent as one text are one transaction.
+        try alter(
+            session, (first ?? "") + "alter role %1$I password %2$L; comment on role %3$I is %4$L",
+            [role, verifier, credentials.adminRole, marker])
     }
 
     /// Sets the replication role's options for this database, where they override all other stored settings.
@@ -73,41 +111,44 @@ struct Roles {
         }
     }
 
-    private func bringPasswords(_ session: Session, _ credentials: Credentials) throws {
-        if context.verified.holds(try KeptPasswords(credentials, session, until: context.deadline)) { return }
-        let wereRight = context.verified.credentials == credentials
+    private func bringReplicationPassword(_ session: Session, _ credentials: Credentials) throws {
+        let found = try KeptPasswords(credentials, session, until: context.deadline)
+        if context.verified.holds(found) { return }
         var isProven = false
         for (role, password) in wrongPasswords(credentials, isProven: &isProven) {
             let verifier = try session.verifier(of: password, for: role)
             try alter(session, "alter role %I password %L", [role, verifier])
-            if wereRight {
+            if context.verified.hasWorked(found) {
                 context.note(
                     "the password of \(role) was changed by hand: the cluster's password is restored")
             }
         }
-        // The verifiers are read before the passwords are tried, so that a later change is seen the next
-        // time.
+        // The verifier is read before the password is tried, so that a later change is seen the next time.
         let kept = try KeptPasswords(credentials, session, until: context.deadline)
-        let still = wrongPasswords(credentials, isProven: &isProven).map(\.role).joined(separator: ", ")
-        if isProven, still.isEmpty { context.verified.note(kept) }
-        if still.isEmpty { return }
+        let isWrong = !wrongPasswords(credentials, isProven: &isProven).isEmpty
+        if isProven, !isWrong { context.verified.note(kept) }
+        guard isWrong else { return }
         // Clients with other roles need not wait until somebody has repaired this.
-        let failure = "the passwords of \(still) were set but don't work"
+        let failure = "the password of \(credentials.replicationRole) was set but doesn't work"
         if context.verified.isNews("passwords", failure) { context.note(failure) }
     }
 
     /// - Returns: whether anything had to be changed.
     @discardableResult
     private func bring(
-        _ role: String, _ known: [String: [Bool]], superuser: Bool, _ session: Session
+        _ role: String, _ known: [String: Role], superuser: Bool, _ session: Session
     ) throws -> Bool {
-        if known[role] == [superuser, true, true] { return false }
-        let verb = known[role] == nil ? "create" : "alter"
-        let attributes =
-            "\(superuser ? "" : "no")superuser replication login"
-            + (known[role] == nil ? "" : " valid until 'infinity' connection limit -1")
-        try alter(session, "\(verb) role %I \(attributes)", [role])
+        guard let format = Self.repair(known[role], superuser: superuser) else { return false }
+        try alter(session, format, [role])
         return true
+    }
+
+    /// The format of the statement that gives a role its rights; nil when it has them.
+    private static func repair(_ role: Role?, superuser: Bool) -> String? {
+        let rights = "\(superuser ? "" : "no")superuser replication login"
+        guard let role else { return "create role %1$I \(rights)" }
+        if role.rights == [superuser, true, true] { return nil }
+        return "alter role %1$I \(rights) valid until 'infinity' connection limit -1"
     }
 
     /// Grants the functions with which pg_rewind reads from its source.
@@ -138,28 +179,24 @@ struct Roles {
         )
         .value
         // Our own sessions wait for no standby.
-        _ = try session.query(statement ?? "", until: context.deadline)
+        _ = try session.command(statement ?? "", until: context.deadline)
     }
 
-    /// Returns the roles whose password is refused. Each password is tried, because nothing else proves it.
+    /// Returns the replication role if its password is refused. It is tried, because nothing else proves it.
     ///
-    /// - Parameter isProven: whether all other roles are known to get in; a full server leaves that open.
+    /// - Parameter isProven: whether the answer is certain; a full server leaves it open.
     func wrongPasswords(
         _ credentials: Credentials, isProven: inout Bool
     ) -> [(role: String, password: String)] {
-        let pairs = [
-            (credentials.operatorRole, credentials.operatorPassword),
-            (credentials.replicationRole, credentials.replicationPassword),
-        ]
-        let answers = pairs.map { letsIn($0, $1, isSuperuser: $0 == credentials.operatorRole) }
-        isProven = !answers.contains(nil)
-        return zip(pairs, answers).filter { $0.1 == false }.map(\.0)
+        let answer = letsIn(credentials.replicationRole, credentials.replicationPassword)
+        isProven = answer != nil
+        return answer == false ? [(credentials.replicationRole, credentials.replicationPassword)] : []
     }
 
     /// Returns nil when the login failed for another reason than the password.
-    private func letsIn(_ role: String, _ password: String, isSuperuser: Bool) -> Bool? {
+    private func letsIn(_ role: String, _ password: String) -> Bool? {
         var parameters = instance.localParameters
-        if !isSuperuser { parameters["options"] = SessionOptions.unprivileged(on: instance.version) }
+        parameters["options"] = SessionOptions.unprivileged(on: instance.version)
         parameters["user"] = role
         parameters["password"] = password
         do throws(PostgresError) {
@@ -171,16 +208,16 @@ struct Roles {
     }
 }
 
-/// The cluster's passwords with the server's verifiers, which change whenever a password is set anew.
+/// The replication role's password with the server's verifier, which changes whenever a password is set anew.
 struct KeptPasswords: Hashable, Sendable {
-    let credentials: Credentials
-    private let verifiers: [[String?]]
+    let password: String
+    private let verifier: String?
 
     init(_ credentials: Credentials, _ session: Session, until deadline: Int64) throws(PostgresError) {
-        self.credentials = credentials
-        verifiers = try session.query(
-            "select rolname, rolpassword from pg_authid where rolname = any(array[$1, $2]) order by rolname",
-            [credentials.operatorRole, credentials.replicationRole], until: deadline
-        ).cells
+        password = credentials.replicationPassword
+        verifier = try session.query(
+            "select rolpassword from pg_authid where rolname = $1", [credentials.replicationRole],
+            until: deadline
+        ).value
     }
 }

@@ -17,10 +17,12 @@ struct TendSlots {
             SlotSettings(context: context).tendSlotSettings(
                 session, standbys: isStandby ? nil : care.standbys)
             if isStandby {
+                // Another primary may set a newer password, which a promotion must not take back.
+                context.verified.forgetCredentials()
                 try SlotCopies(context: context).tendSlotCopies(session, care)
             } else if let credentials = context.verified.credentials {
                 // A password that was changed by hand would keep new connections out.
-                try Roles(context: context).bringRoles(session, credentials)
+                try Roles(context: context).bringOwnRoles(session, credentials)
             }
         } catch { failure = error }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)

@@ -1,0 +1,142 @@
+/// One command on roles or databases, as it travels from the command line to the primary's agent.
+public struct AccountRequest: Hashable, Codable, Sendable {
+    public enum Action: String, Hashable, Codable, Sendable {
+        case listUsers = "listUsers"
+        case createUser = "createUser"
+        case dropUser = "dropUser"
+        case listDatabases = "listDatabases"
+        case createDatabase = "createDatabase"
+        case dropDatabase = "dropDatabase"
+        case attach = "attach"
+        case detach = "detach"
+        /// For a standby, after `dropUser` or `detach`. The name is the outcome's `roleID`.
+        case endSessions = "endSessions"
+    }
+
+    public var action: Action
+    public var name: String
+    public var password: String?
+    public var owner: String?
+    public var isSuperuser = false
+    public var isForced = false
+
+    private enum CodingKeys: String, CodingKey {
+        case action = "action"
+        case name = "name"
+        case password = "password"
+        case owner = "owner"
+        case isSuperuser = "isSuperuser"
+        case isForced = "isForced"
+    }
+
+    public init(_ action: Action, _ name: String = "") { (self.action, self.name) = (action, name) }
+}
+
+/// What came of an `AccountRequest`.
+public struct AccountOutcome: Hashable, Codable, Sendable {
+    /// A user with its databases, or a database with its users.
+    struct Entry: Hashable, Codable, Sendable {
+        var name: String
+        var related: [String]
+        var isSuperuser: Bool?
+        var owner: String?
+        var bytes: Int64?
+        var size: String?
+
+        private enum CodingKeys: String, CodingKey {
+            case name = "name"
+            case related = "related"
+            case isSuperuser = "isSuperuser"
+            case owner = "owner"
+            case bytes = "bytes"
+            case size = "size"
+        }
+    }
+
+    /// A `PostgresError`.
+    struct Failure: Hashable, Codable, Sendable {
+        /// The SQLSTATE, or one of the words in `kinds`.
+        var kind: String
+        var doing: String
+        var message: String
+
+        private enum CodingKeys: String, CodingKey {
+            case kind = "kind"
+            case doing = "doing"
+            case message = "message"
+        }
+    }
+
+    private static let kinds: [String: PostgresError.Kind] = [
+        "unreachable": .unreachable, "lost": .lost, "timedOut": .timedOut, "refused": .refused,
+        "cancelled": .cancelled,
+    ]
+
+    var entries: [Entry] = []
+    /// The new password of an attached app.
+    public internal(set) var password: String?
+    /// The ID by which sessions know a role that can no longer log in.
+    public internal(set) var roleID: String?
+    var failure: Failure?
+
+    private enum CodingKeys: String, CodingKey {
+        case entries = "entries"
+        case password = "password"
+        case roleID = "roleID"
+        case failure = "failure"
+    }
+
+    init() {}
+
+    init(_ error: PostgresError) {
+        let kind = error.state?.code ?? Self.kinds.first { $0.value == error.kind }?.key ?? "refused"
+        failure = Failure(kind: kind, doing: error.doing, message: error.message)
+    }
+
+    public var error: PostgresError? {
+        failure.map { PostgresError(Self.kinds[$0.kind] ?? .server(SQLState($0.kind)), $0.doing, $0.message) }
+    }
+
+    public var users: [Accounts.User] {
+        entries.map {
+            Accounts.User(username: $0.name, superuser: $0.isSuperuser == true, databases: $0.related)
+        }
+    }
+
+    public var databases: [Accounts.Database] {
+        entries.map {
+            Accounts.Database(
+                name: $0.name, owner: $0.owner ?? "", bytes: $0.bytes ?? 0, size: $0.size ?? "",
+                users: $0.related)
+        }
+    }
+}
+
+extension Accounts {
+    public func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {
+        var outcome = AccountOutcome()
+        let name = request.name
+        switch request.action {
+        case .listUsers:
+            outcome.entries = try users().map {
+                .init(name: $0.username, related: $0.databases, isSuperuser: $0.superuser)
+            }
+        case .listDatabases:
+            outcome.entries = try databases().map {
+                .init(name: $0.name, related: $0.users, owner: $0.owner, bytes: $0.bytes, size: $0.size)
+            }
+        case .createUser:
+            guard let password = request.password else {
+                throw PostgresError.refused("creating \(name)", "the request has no password")
+            }
+            try createUser(name, password: password, isSuperuser: request.isSuperuser)
+        case .dropUser: outcome.roleID = try dropUser(name).oid
+        case .createDatabase: try createDatabase(name, owner: request.owner)
+        case .dropDatabase: try dropDatabase(name, isForced: request.isForced)
+        case .attach: outcome.password = try attach(name, isSuperuser: request.isSuperuser)
+        case .detach: outcome.roleID = try detach(name).oid
+        case .endSessions: try endSessions(of: RoleID(oid: name))
+        }
+        return outcome
+    }
+}

@@ -1,0 +1,27 @@
+internal import Supervision
+
+/// The comment on the agent's role: which password of the operator's role was set last, and whether `attach`
+/// isolates applications (docs/internals/postgres.md: Roles).
+///
+/// It commits together with that password, so every copy of the data has both or neither.
+enum RoleMarker {
+    private static let head = "Kept by matriarchd; do not change."
+    private static let isolation = " Applications are isolated."
+
+    static func text(_ configuration: ManagedConfiguration) -> String {
+        let revision = configuration.security?.operatorPasswordRevision ?? 0
+        let isIsolating = configuration.security?.isolatesApplications == true
+        return "\(head) Operator password \(revision) of cluster \(configuration.clusterID) is set."
+            + (isIsolating ? isolation : "")
+    }
+
+    static func isMarker(_ comment: String?) -> Bool { comment?.hasPrefix(head) == true }
+
+    /// For a session that has no access to the cluster's document.
+    static func isolatesApplications(by session: Session, until deadline: Int64) throws(PostgresError) -> Bool
+    {
+        let comments = try session.query(
+            "select shobj_description(oid, 'pg_authid') from pg_roles where rolsuper", until: deadline)
+        return comments.cells.contains { isMarker($0[0]) && $0[0]?.hasSuffix(isolation) == true }
+    }
+}

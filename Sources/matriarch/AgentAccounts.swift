@@ -1,0 +1,90 @@
+import Consensus
+import Control
+import FoundationEssentials
+import Glibc
+import Platform
+import Postgres
+
+/// Has an agent carry out a request on roles or databases, which needs no password (`AccountStep`).
+struct AgentAccounts {
+    /// Sends one step to the local agent. The answer is nil when that agent can't be asked.
+    let send: (AccountStep) -> AccountProgress?
+    /// How long the request waits for a member that can begin it.
+    let holdTime: Duration
+    /// How long a request that may have begun waits for any answer.
+    var silence = Duration.seconds(20)
+
+    /// The most bytes of names and password: a step must fit into one request on the control socket.
+    private static let mostBytes = 4096
+
+    /// - Parameter member: nil stands for the primary.
+    /// - Returns: nil when nothing was done, because one of the agents is older or does not run.
+    func perform(_ request: AccountRequest, on member: String? = nil) throws(PostgresError) -> AccountOutcome?
+    {
+        let texts = [request.name, request.owner ?? "", request.password ?? ""]
+        guard texts.joined().utf8.count <= Self.mostBytes else {
+            throw PostgresError(
+                .refused, "the request", "its names and password may take at most \(Self.mostBytes) bytes")
+        }
+        let limit = BootClock.now() + holdTime.nanoseconds
+        while true {
+            var step = AccountStep(request, member: member)
+            guard var progress = send(step), progress.state != .olderAgent else { return nil }
+            if progress.state == .ticket {
+                (step.member, step.ticket) = (progress.member, progress.text)
+                if let outcome = try follow(step, last: &progress) { return outcome }
+            }
+            guard BootClock.now() < limit else {
+                throw PostgresError(.server(.cannotConnectNow), "", "\(progress.text); nothing was changed")
+            }
+            Self.pause()
+        }
+    }
+
+    /// Repeats the step until the outcome is whole.
+    ///
+    /// - Returns: nil when the member has declined; `last` then says why.
+    private func follow(_ first: AccountStep, last: inout AccountProgress) throws(PostgresError)
+        -> AccountOutcome?
+    {
+        let lost = PostgresError(.lost, "asking the agent of \(first.member ?? "the primary")")
+        var (step, json, heardAt) = (first, Data(), BootClock.now())
+        while true {
+            step.offset = json.count
+            last = send(step) ?? AccountProgress(.silent)
+            switch last.state {
+            case .notNow: return nil
+            case .ticket, .olderAgent, .forgotten: throw lost
+            case .silent:
+                guard BootClock.now() - heardAt < silence.nanoseconds else { throw lost }
+                Self.pause()
+                continue
+            case .running: break
+            case .part, .lastPart:
+                guard let part = Data(base64Encoded: last.text) else { throw lost }
+                json += part
+            }
+            heardAt = BootClock.now()
+            guard last.state == .lastPart else { continue }
+            guard let outcome = try? JSONDecoder().decode(AccountOutcome.self, from: json) else { throw lost }
+            if let error = outcome.error { throw error }
+            return outcome
+        }
+    }
+
+    private static func pause() { _ = poll(nil, 0, 100) }
+}
+
+extension AgentAccounts {
+    init(_ conversation: Conversation, holdTime: Duration) {
+        self.init(
+            send: { step in
+                guard let matter = try? JSONEncoder().encode(step) else { return nil }
+                let (json, code, complaint) = conversation.answer(
+                    to: .accountRequest, ["matter": String(decoding: matter, as: UTF8.self)],
+                    silence: Duration.seconds(10).nanoseconds)
+                if code == .tryAgain { return AccountProgress(.silent, complaint ?? code.meaning) }
+                return json.flatMap { try? JSONDecoder().decode(AccountProgress.self, from: Data($0)) }
+            }, holdTime: holdTime)
+    }
+}
