@@ -7,8 +7,8 @@ public enum SecretSettings {
         "config_file", "data_directory", "dynamic_library_path", "extension_control_path",
         "extension_destdir", "external_pid_file", "hba_file", "ident_file", "jit_provider",
         "krb_server_keyfile", "log_directory", "log_filename", "oauth_validator_libraries",
-        "session_preload_libraries", "shared_preload_libraries", "ssl_ciphers", "ssl_dh_params_file",
-        "ssl_ecdh_curve", "ssl_groups", "ssl_tls13_ciphers", "stats_temp_directory",
+        "output_plugin_libraries", "session_preload_libraries", "shared_preload_libraries", "ssl_ciphers",
+        "ssl_dh_params_file", "ssl_ecdh_curve", "ssl_groups", "ssl_tls13_ciphers", "stats_temp_directory",
         "unix_socket_directories",
     ]
 
