@@ -346,7 +346,8 @@ extension Setting {
             example: "/etc/matriarch/operator.password",
             help: """
                 A file (mode 0600) with the password of operator_role. Read when the cluster is created; \
-                later members get the password from the cluster, and a differing one here is reported. The \
+                later members get the password from the cluster, and a differing one here is reported. \
+                'matriarch password rotate' changes the password, and leaves this file as it is. The \
                 variable OPERATOR_PASSWORD may hold the password itself instead.
                 """),
         Setting(

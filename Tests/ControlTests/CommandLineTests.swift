@@ -139,7 +139,8 @@ struct CommandTableTests {
         let open = CommandTable.all.filter(\.isReadOnly).map(\.name)
         #expect(
             open == [
-                "status", "explain", "member list", "config show", "access show", "access check", "url",
+                "status", "explain", "member list", "config show", "access show", "access check",
+                "certificate authority", "url",
                 "events", "doctor",
             ])
         #expect(CommandTable.all.allSatisfy { !$0.isReadOnly || $0.place == .agent })

@@ -28,6 +28,9 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "access-trial", type: AccessTrial.self),
         Format(name: "member-setting", type: MemberSetting.self),
         Format(name: "session-page", type: SessionPage.self),
+        Format(name: "account-step", type: AccountStep.self),
+        Format(name: "account-progress", type: AccountProgress.self),
+        Format(name: "account-outcome", type: AccountOutcome.self),
     ]
 
     var file: String { name + ".jsonl" }

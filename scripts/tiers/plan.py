@@ -58,6 +58,7 @@ SLOW_CLUSTERS = (
     "/BrokenPostgresTests/(brokenData|replayFails)",
     "/TruthTests/(sizes|noRoom)",
     "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
+    "/OperatorRoleTests/requests",
 )
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)

@@ -172,7 +172,7 @@ struct ManagedSettings {
         let shared = try ClusterSettingsFile(instance: instance).write(configuration.settings)
         let own = try Files.replaceIfDifferent(file, text)
         let included = try include()
-        let access = try AccessRules.write(configuration, instance)
+        let access = try SpareLogin.excluded { try AccessRules.write(configuration, instance) }
         return shared || own || included || access
     }
 

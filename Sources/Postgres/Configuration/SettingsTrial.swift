@@ -58,10 +58,10 @@ extension PostgresInstance {
         }
         // During a clone there is no data directory to try the settings with.
         guard !settings.isEmpty, Files.exists(data("postgresql.conf")) else { return nil }
-        // Every user of the machine can see arguments, and a value may be a secret. The value of a name with
-        // a dot is not validated anyway, because its extension is not loaded.
+        // Every user of the machine can see arguments, and a value may be a secret. This run would not
+        // validate such a value anyway: it is free text, or its extension is not loaded.
         let given = ManagedSettings.asArguments(
-            settings.map { ($0.name, $0.name.contains(".") ? "" : $0.value) })
+            settings.map { ($0.name, SecretSettings.contains($0.name) ? "" : $0.value) })
         let arguments =
             ["-D", dataDirectory] + ManagedSettings(instance: self).arguments + given + [
                 "-C", "data_directory",

@@ -71,7 +71,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// Settings that come into force with a restart only; empty when none wait for one.
     public var pendingRestart: [String] = []
     /// The settings for synchronous commits differ from what the agent configured, because they were set
-    /// elsewhere. Configuring again repairs that.
+    /// elsewhere, or the TLS files are outdated. Configuring again repairs that.
     public var hasDrifted = false
     /// Postgres' error when it refused or failed the agent's query; nil when it answered.
     public var error: String?

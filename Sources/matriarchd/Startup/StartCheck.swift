@@ -15,7 +15,7 @@ extension Configuration {
             port: postgresPort, listenAddresses: listenAddress,
             clusterName: clusterName, adminRole: adminRole)
         instance.walDirectory = walDirectory
-        instance.spareLogin = .init(role: operatorRole, passwordFile: operatorPasswordPath)
+        instance.operatorRole = operatorRole
         instance.hasPooler = pgbouncerSocket != nil
         if replicationCertificates != .off, nodeKind == .data {
             instance.replicationTLS = ReplicationTLS(

@@ -30,7 +30,7 @@ struct Configure {
         if configuration.isPrimary {
             let lsn = try SyncCommit(context: context).bringPrimary(configuration, session)
             try AccessRules.finish(configuration, in: context)
-            try Roles(context: context).bringRoles(session, configuration.credentials)
+            try Roles(context: context).bringRoles(session, configuration)
             tryToBringSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
             do { try ApplicationFunctions(context: context).bringFunctions(session) } catch {

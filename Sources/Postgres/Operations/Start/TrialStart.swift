@@ -56,7 +56,8 @@ struct TrialStart {
     /// The first error that ended a process of the server itself, with its detail, hint and context.
     private static func fatalMessage(in serverLog: String) -> String? {
         let own = serverLog.split(separator: "\n").compactMap { line in
-            line.wholeMatch(of: #/(?:postmaster|startup|checkpointer|background writer): (.*)/#)?.1
+            line.wholeMatch(of: #/(?:postmaster|startup|checkpointer|background writer): (.*)/#)
+                .map { SecretSettings.hidden(in: $0.1) }
         }
         let first =
             own.firstIndex { $0.hasPrefix("FATAL:") || $0.hasPrefix("PANIC:") }
