@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// Signs this member's certificate, where no person brings one (docs/operate/security.md).
+/// Signs this member's certificate, where no person brings one (docs/operate/certificates.md).
 struct Authority {
     /// Its own among them; in PEM form, as the key.
     let certificates: [UInt8]

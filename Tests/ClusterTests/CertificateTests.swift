@@ -48,7 +48,7 @@ extension RealPostgres {
         /// A directory with what the manual's commands make.
         func authority() throws -> TemporaryDirectory {
             let room = try TemporaryDirectory("authority", owner: "postgres")
-            let page = try ManualPage("docs/operate/security.md")
+            let page = try ManualPage("docs/operate/certificates.md")
             try type(try #require(page.blocks.first { $0.heading.hasPrefix("Certificates") }).text, in: room)
             return room
         }

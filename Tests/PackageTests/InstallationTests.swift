@@ -166,6 +166,36 @@ struct InstallationTests {
         #expect(!left.contains("anna") && !left.contains("shop"), "\(left)")
     }
 
+    @Test("Who types the page on security has rules, verified TLS and new secrets, inside the units' sandbox")
+    func security() throws {
+        let herd = try herd()
+        let machine = try herd.standby()
+        func secrets() throws -> Set<String> {
+            Set(try herd.machines.map { try $0.type("sha256sum /etc/matriarch/cluster.secret") })
+        }
+        let before = try secrets()
+        let login =
+            "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password) psql -Atc 'select 42' "
+            + "'host=db.example.com hostaddr=\(machine.address) user=postgres sslmode=verify-full "
+            + "sslrootcert=root.crt'"
+        for heading in ["Who may log in", "TLS"] {
+            for block in try Manual.blocks("security", heading) { try machine.type(block) }
+        }
+        #expect(try machine.attempt(login + " 2>&1").output.contains("pg_hba.conf rejects"))
+        try machine.type("sed -i 's,10.0.9.0/24,\(machine.address)/32,' rules.conf")
+        try machine.type("matriarch access set rules.conf")
+        #expect(try machine.type(login) == "42\n")
+        for block in try Manual.blocks("security", "Rotate the secret and the passwords") {
+            try machine.type(block)
+        }
+        #expect(try machine.type(login) == "42\n")
+        waitUntil("all have one new secret in their files") {
+            (try? secrets()).map { $0.count == 1 && $0 != before } ?? false
+        }
+        try machine.type("matriarch access reset")
+        try herd.waitUntilWhole()
+    }
+
     @Test("Who types the page on backups gets back a table that was dropped")
     func backup() throws {
         let herd = try herd()

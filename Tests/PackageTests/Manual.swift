@@ -16,8 +16,9 @@ enum Manual {
         "services": ["Changing settings"],
         "databases": ["An application", "Other users and databases"],
         "switchover": ["By command", "By signal"],
+        "security": ["Who may log in", "TLS", "Rotate the secret and the passwords"],
         // In Tests/PeersTests/CertificateTests.swift.
-        "security": ["Certificates instead of a secret", "Revoke a certificate"],
+        "certificates": ["Certificates instead of a secret", "Revoke a certificate"],
         "upgrade": ["Matriarch", "PostgreSQL, a minor version"],
     ]
 

@@ -17,7 +17,7 @@ import Testing
     }
 
     private func block(_ heading: String) throws -> String {
-        let page = try ManualPage("docs/operate/security.md")
+        let page = try ManualPage("docs/operate/certificates.md")
         return try #require(page.blocks.first { $0.heading.hasPrefix(heading) }).text
     }
 

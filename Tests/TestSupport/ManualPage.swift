@@ -53,11 +53,11 @@ public struct ManualPage: Sendable {
     }
 
     /// Every line of a block and every quotation that begins with one of these programs, as words: without
-    /// comments, what is set before and what is piped behind.
+    /// comments, what is set before and what is piped or redirected behind.
     public func commands(of programs: Set<String>) -> [[String]] {
         (blocks.flatMap(\.lines) + quotes).compactMap { line in
             let code = line.split(separator: " #", maxSplits: 1, omittingEmptySubsequences: false)[0]
-            let first = code.split(separator: "|", omittingEmptySubsequences: false)[0]
+            let first = code.prefix { $0 != "|" && $0 != ">" }
             let words = first.split(separator: " ").map(String.init).drop { $0.contains("=") || $0 == "sudo" }
             guard let program = words.first, words.count > 1, programs.contains(program) else { return nil }
             return Array(words)

@@ -75,7 +75,7 @@ extension PostgresModel {
 
     /// Why this server and a standby do not accept each other; nil when they do.
     ///
-    /// - Parameter mayFallBack: an operation tries the former passwords, and a walreceiver by itself does not.
+    /// - Parameter mayFallBack: an operation tries the former passwords; a walreceiver by itself does not.
     func loginRefusal(_ upstream: Upstream, mayFallBack: Bool) -> String? {
         let security = directory?.configuration?.security
         if let tls = upstream.tls {

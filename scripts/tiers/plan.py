@@ -196,7 +196,7 @@ TEST = [
     replace(
         package,
         name="install",
-        tests=("InstallationTests/(install|hardening|doctor|journal|power)",),
+        tests=("InstallationTests/(install|hardening|doctor|journal|security|power)",),
     ),
     clusters,
     on_major(18, story),

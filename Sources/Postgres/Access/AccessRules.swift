@@ -137,7 +137,7 @@ struct AccessRules {
     static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
         let instance = context.instance
         if Files.exists(pendingMarker(instance)) || Files.exists(ClientClasses.file(instance)) {
-            if try SpareLogin.excluded({ try AccessRules(configuration, instance).retireClasses() }) {
+            if try SpareLogin.excluded(during: { try AccessRules(configuration, instance).retireClasses() }) {
                 _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
                 // The postmaster has handled the signal before it accepts the second session after it.
                 _ = try context.openSession()
