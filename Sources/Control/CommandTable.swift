@@ -304,7 +304,9 @@ public enum CommandTable {
             details: """
                 Checks settings, ports in both directions, clocks, secret, disks, kernel and limits, Postgres,
                 slots, replication lag and versions on all members, and gives a remedy for each finding. Where
-                no agent runs it checks this machine alone. Exits with 1 on a warning or an alarm.
+                no agent runs it checks this machine alone. Exits with 1 on a warning or an alarm, except for
+                two warnings of what may be intended: a superuser whose password works from anywhere, and
+                replication without TLS.
                 """,
             flags: [], isReadOnly: true, place: .agent, exits: [.done, .refused]),
         CommandEntry(

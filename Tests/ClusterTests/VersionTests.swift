@@ -30,6 +30,24 @@ extension RealPostgres {
         }
 
         @Test(
+            "Founders of both versions begin a cluster as the earlier one does, and it refuses what is new",
+            .enabled(if: previous != nil, hint))
+        func founders() throws {
+            let old = Programs(directory: try #require(Self.previous))
+            let new = Programs(directory: BuiltPrograms.directory)
+            let herd = try Herd(Herd.Options(settings: Self.settings), programs: new)
+            try herd.nodes[2].install(old)
+            try Arena.trial(on: herd, once: herd.bearsALoss) { herd, trial in
+                #expect(
+                    try herd.nodes[0].command("status", "--json").output.contains(#/"security" ?: ?null/#))
+                let refusal = try herd.nodes[0].command("password", "rotate", "replication")
+                #expect(refusal.status == 1 && refusal.error.contains(herd.nodes[2].name), "\(refusal)")
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test(
             "The leadership moves to a region of the earlier version, and back",
             .enabled(if: previous != nil, hint))
         func region() throws {
@@ -45,6 +63,8 @@ extension RealPostgres {
                     try herd.until(herd.isWhole, within: Arena.patience)
                     #expect(try herd.until(.writable).primaryRegion == region)
                 }
+                let status = try herd.nodes[0].command("status", "--json").output
+                #expect(status.contains(#/"tls" ?: ?"offered"/#), "\(status)")
                 try trial.expectNothingLost()
             }
         }

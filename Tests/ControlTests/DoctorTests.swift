@@ -63,7 +63,7 @@ import Testing
         let reason = "max_connections = 100 is below the primary's 150"
         report.members[1].reason = reason
         let findings = report.findings
-        #expect(findings.map(\.text) == [reason] && findings[0].severity.needsHands)
+        #expect(findings.map(\.text) == [reason] && findings[0].needsHands)
         #expect(findings.first?.node == "pg2" && findings.first?.remedy == "matriarch explain pg2")
     }
 
@@ -117,7 +117,7 @@ import Testing
         report.members = [line, gone]
         let findings = report.findings
         #expect(Set(findings.map(\.subject)) == ["cluster", "member", "lag", "settings", "slots"])
-        for finding in findings where finding.severity.needsHands {
+        for finding in findings where finding.needsHands {
             #expect(finding.remedy?.isEmpty == false, "\(finding)")
         }
         #expect(findings.count { $0.node == "pg3" } == 1, "of who is away only that is known")

@@ -257,6 +257,10 @@ import Testing
                 let a = try AccessTests.server()
                 func said() -> String { a.postgres.accessFindings(within: .seconds(20)).map(\.text).joined() }
                 #expect(said() == "the superuser postgres may log in from anywhere: no rules are set")
+                let open = try #require(a.postgres.accessFindings(within: .seconds(20)).first)
+                #expect(open.severity == .warning && !open.needsHands)
+                try a.enforce("host all all all trust\n")
+                #expect(a.postgres.accessFindings(within: .seconds(20)).contains { $0.needsHands })
                 let rest = "host all postgres 0.0.0.0/0 reject\nhost all all all md5\n"
                 try a.enforce("host all postgres 10.0.0.0/8 md5\n" + rest)
                 #expect(said().contains("by line 3"))

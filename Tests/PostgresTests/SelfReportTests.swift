@@ -17,7 +17,7 @@ import Testing
                 for instance in [a, b] {
                     let findings = instance.postgres.selfReport(within: .seconds(10))
                     let isQuiet = findings.allSatisfy {
-                        quiet.contains($0.subject) && !$0.severity.needsHands
+                        quiet.contains($0.subject) && !$0.needsHands
                     }
                     #expect(isQuiet, "\(findings)")
                 }

@@ -85,6 +85,11 @@ struct Words {
             }
             grow(&document, to: timeline, epoch: epoch, by: MemberID(primary))
         }
+        if command.has("tls-by-default") {
+            var security = Security(key: "k")
+            (security.wantsTLS, security.isTLSByDefault, security.tls) = (true, true, .required)
+            document.security = security
+        }
         if let wish = command["switchover"] {
             let from = document.primary?.member ?? ""
             document.switchover = SwitchoverIntent(

@@ -45,12 +45,14 @@ extension PostgresInstance {
             }
             guard let rule = opening?.rule else { return nil }
             let line = ClientRules.origin(of: rule.line)
-            return Finding(
-                rule.method == "trust" ? .warning : .note, "access",
+            var finding = Finding.advice(
+                "access",
                 "the superuser \(role.name) may log in from anywhere"
                     + (line.map { ", by line \($0) of the rules (\(rule.method))" } ?? ": no rules are set"),
                 remedy: "matriarch access show > rules.conf; name the networks for \(role.name) there; "
                     + "matriarch access set rules.conf")
+            if rule.method == "trust" { finding.isAdvice = nil }
+            return finding
         }
     }
 

@@ -65,6 +65,7 @@ extension Node {
         var security = Security(key: settings.freshKey)
         (security.wantsTLS, security.tls) = (settings.wantsTLS, settings.wantsTLS ? .required : .off)
         (security.tlsNames, security.isolatesApplications) = (settings.tlsNames, true)
+        security.isTLSByDefault = settings.isTLSByDefault
         return security
     }
 

@@ -13,8 +13,6 @@ public struct Finding: Hashable, Codable, Sendable {
         public static func < (left: Severity, right: Severity) -> Bool {
             allCases.firstIndex(of: left) ?? 0 < allCases.firstIndex(of: right) ?? 0
         }
-
-        public var needsHands: Bool { self >= .warning }
     }
 
     /// The node that the finding is about.
@@ -25,6 +23,10 @@ public struct Finding: Hashable, Codable, Sendable {
     public var text: String
     /// The command, or the edit, that fixes the problem.
     public var remedy: String?
+    /// A warning of something that the operator may want so. It does not make `doctor` fail.
+    public var isAdvice: Bool?
+
+    public var needsHands: Bool { severity >= .warning && isAdvice != true }
 
     private enum CodingKeys: String, CodingKey {
         case node = "node"
@@ -32,6 +34,7 @@ public struct Finding: Hashable, Codable, Sendable {
         case severity = "severity"
         case text = "text"
         case remedy = "remedy"
+        case isAdvice = "advice"
     }
 
     public init(
@@ -42,5 +45,11 @@ public struct Finding: Hashable, Codable, Sendable {
         self.severity = severity
         self.text = text
         self.remedy = remedy
+    }
+
+    public static func advice(_ subject: String, _ text: String, remedy: String) -> Finding {
+        var finding = Finding(.warning, subject, text, remedy: remedy)
+        finding.isAdvice = true
+        return finding
     }
 }

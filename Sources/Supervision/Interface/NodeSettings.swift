@@ -39,8 +39,9 @@ public struct NodeSettings: Hashable, Sendable {
     public var unfitForQuorum: String?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
-    /// Used only to bootstrap a cluster, like `tlsNames`.
+    /// Used only to bootstrap a cluster, like the next two.
     public var wantsTLS = false
+    public var isTLSByDefault = false
     public var tlsNames: [String] = []
 
     public init(

@@ -131,6 +131,7 @@ extension Node {
         return pendingJoins.first { request in
             document.instance(of: request.member.id) != request.member.instance
                 && !document.voters.contains(request.member.id) && !document.countsOn(request.member.id)
+                && !awaitsPlainReplication(request)
         }?.member
     }
 

@@ -71,10 +71,12 @@ extension Node {
                 "the cluster-wide Postgres settings may take at most \(mostSettingBytes) bytes")
         }
         let lines = next.differences(from: document)
-        if lines.isEmpty {
+        if lines.isEmpty, next.security == document.security {
             return CommandAnswer(verdict: .accepted, lines: ["these settings have those values already"])
         }
-        record(.settings, .notice, "\(lines.joined(separator: ", ")) (asked by command)")
+        if !lines.isEmpty {
+            record(.settings, .notice, "\(lines.joined(separator: ", ")) (asked by command)")
+        }
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
     }

@@ -32,7 +32,9 @@ public enum SharedSetting: String, CaseIterable, Sendable {
             if let mode = change.mode { document = document.changing(mode, by: leader.member.id) }
         case .maximumLagOnFailover:
             if let lag = change.maximumLagOnFailover { document.maximumLagOnFailover = lag }
-        case .tls: document.secure(freshKey: leader.freshKey) { $0.wantsTLS = change.tls ?? $0.wantsTLS }
+        case .tls:
+            guard let isOn = change.tls else { return }
+            document.secure(freshKey: leader.freshKey) { ($0.wantsTLS, $0.isTLSByDefault) = (isOn, false) }
         case .tlsNames:
             document.secure(freshKey: leader.freshKey) { $0.tlsNames = change.tlsNames ?? $0.tlsNames }
         }

@@ -25,7 +25,7 @@ struct DoctorCommand {
             findings[index].node = configuration.nodeName
         }
         show(findings)
-        guard findings.contains(where: \.severity.needsHands) else { return .done }
+        guard findings.contains(where: \.needsHands) else { return .done }
         // On a terminal the verdict has just been printed below the findings.
         if conversation.invocation.wantsJSON || !StandardOutput.isTerminal {
             let verdict = DoctorView(findings: findings, screen: .current).verdict

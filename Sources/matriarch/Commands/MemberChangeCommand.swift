@@ -26,9 +26,9 @@ struct MemberChangeCommand {
             "That machine keeps its copy of the data, the cluster secret, the key of the agents' certificate",
             "authority, both passwords and any secret in the access rules. Unless you trust it or erase it,",
             "run on a member after the removal:",
-            "  matriarch secret rotate",
-            "  matriarch password rotate replication",
-            "  matriarch password rotate operator",
+            "matriarch secret rotate",
+            "matriarch password rotate replication",
+            "matriarch password rotate operator",
             "and change the secrets in the access rules (`matriarch access show`) where they are issued",
         ]
     }

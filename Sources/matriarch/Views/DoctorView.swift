@@ -22,13 +22,15 @@ struct DoctorView {
     /// The last line, and the reason why `doctor` exits with 1.
     var verdict: String {
         switch problemCount {
+        case 0 where findings.contains(where: { $0.isAdvice == true }):
+            "No problems need attention, if what the warnings name is intended"
         case 0: "No problems need attention"
         case 1: "1 problem needs attention"
         default: "\(problemCount) problems need attention"
         }
     }
 
-    private var problemCount: Int { findings.count(where: \.severity.needsHands) }
+    private var problemCount: Int { findings.count(where: \.needsHands) }
 
     private func describe(_ finding: Finding) -> [String] {
         let colour: Screen.Colour =

@@ -24,9 +24,9 @@ struct LinkFindings {
             + "the network can read or change the WAL"
         let remedy =
             document.security?.wantsTLS == true
-            ? "tls is being turned on, and waits for every data member: matriarch status"
+            ? "tls comes on when every data member is there and runs this release: matriarch status"
             : "matriarch config set tls=on"
-        return [Finding(.warning, "tls", problem, remedy: remedy)]
+        return [.advice("tls", problem, remedy: remedy)]
     }
 
     /// Reports which seeds are connected, and why others are not, while this node is in no cluster.

@@ -18,7 +18,7 @@ extension Configuration {
             coldStartWait: coldStartWait, stopTimeout: stopTimeout, credentials: try credentials(),
             agentVersion: Release.version)
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
-        settings.freshKey = SecureRandom.key()
+        (settings.freshKey, settings.isTLSByDefault) = (SecureRandom.key(), !isSet("tls"))
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings) }
         renew(&settings)
         return settings
