@@ -64,6 +64,10 @@ extension RealPostgres {
                 for node in [others[0], primary] {
                     try node.kill(.agent)
                     try node.start()
+                    // The others' status may be from before the kill, and the restarts must not overlap.
+                    try herd.until("\(node.name) knows the open primary", within: Arena.patience) {
+                        (try? node.view().writable) == true
+                    }
                     try herd.until(herd.bearsALoss, within: Arena.patience)
                     #expect(try session.value(isAliased) == "t")
                 }
