@@ -29,6 +29,8 @@ public struct Configuration: Hashable, Sendable {
     public var dataDirectory = "/var/lib/matriarch/postgres"
     /// Nil: pg_wal stays where it is.
     public var walDirectory: String?
+    /// Nil: the program is searched for.
+    public var pgbackrestProgram: String?
     public var stateDirectory = "/var/lib/matriarch/state"
     public var runtimeDirectory = "/run/matriarch"
     public var postgresBinDirectory = ""

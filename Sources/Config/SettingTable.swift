@@ -144,6 +144,13 @@ extension Setting {
                 Postgres starts. Taking the setting out leaves the WAL where it is.
                 """),
         Setting(
+            "pgbackrest_program", \.pgbackrestProgram, SettingKind<String>.path.orUnset, in: .node,
+            change: .restart, example: "/opt/pgbackrest/bin/pgbackrest",
+            help: """
+                The pgBackRest that takes backups. When this is left out, the first `pgbackrest` beside \
+                Postgres' programs, in the agent's PATH, in /usr/local/bin or in /usr/bin is used.
+                """),
+        Setting(
             "state_directory", \.stateDirectory, .path, in: .node, change: .restart,
             help: """
                 Where the agent keeps its Raft state: term, vote and cluster document. It must survive \

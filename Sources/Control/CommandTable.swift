@@ -105,8 +105,10 @@ public enum CommandTable {
     ]
 
     public static let all = Array(
-        [cluster, membership, care, settings, accounts, access, sessions, certificates, rotation, tools]
-            .joined())
+        [
+            cluster, membership, care, settings, accounts, access, sessions, certificates, rotation,
+            repository, backups, verification, restore, tools,
+        ].joined())
 
     private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
     private static let noWait = CommandFlag("no-wait", help: "return once it has begun")

@@ -39,6 +39,7 @@ public struct Node: Sendable {
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
     var slots: Slots
+    var archiving = Archiving()
     var requests = Requests()
     var announcer = Announcer()
 
@@ -230,6 +231,7 @@ public struct Node: Sendable {
         if view.isOutdated(by: raft.hard) {
             view = DocumentView(raft.hard, for: me, instance)
             if let former { noteLostBranches(of: former) }
+            if former?.document.generation != document?.generation { archiving.generationChanged() }
         }
         for effect in ordered { carryOut(effect) }
         if case .candidate = raft.role { peers.campaigning(at: now) }
@@ -333,6 +335,7 @@ public struct Node: Sendable {
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
         if report.state == .primary, let position = report.position, writesAsPrimary {
             peers.primaryReached(position, at: now)
+            archiving.primaryReported(archives: report.archives)
         }
     }
 
@@ -344,13 +347,18 @@ public struct Node: Sendable {
         case .startPrimary:
             leadership?.primary.starting()
             slots.becomingPrimary()
-        case .promote: slots.becomingPrimary()
+            archiving.becomingPrimary()
+        case .promote:
+            slots.becomingPrimary()
+            archiving.becomingPrimary()
         case .stop: if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
-        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint: break
+        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive: break
         }
+        // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
+        if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
         emit(jobs.start(order, at: now))
         recordStart(of: order)
     }
@@ -381,7 +389,10 @@ public struct Node: Sendable {
         case .clone: concludeClone(outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)
-        case .tendSlots: slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
+        case .tendSlots:
+            slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
+            if outcome.hasLostHold { recordLostHold() }
+        case .archive: concludeArchiveRound(outcome)
         case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
         case .initialize: break
         }

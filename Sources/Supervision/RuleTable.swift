@@ -26,7 +26,7 @@ extension Rule {
         // The open primary maintains members, voters and slots.
         intentPrimary, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance, shrinkVoters,
         removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays, mendSlots,
-        noteCertificates, stepTLS, retireKeys, retirePasswords, primary,
+        noteCertificates, stepTLS, retireKeys, retirePasswords, tendArchive, primary,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,
         // Failover: the leader chooses and promotes.

@@ -87,6 +87,12 @@ enum CommandLineProgram {
         case .events: EventsCommand(conversation).run()
         case .doctor: DoctorCommand(conversation).run(sources, configuration)
         case .adopt: AdoptCommand(invocation: invocation).run()
+        case .backupConfigure:
+            RepositoryCommand(conversation: conversation, configuration: configuration).run()
+        case .backupCreate, .backupList:
+            BackupCommand(conversation: conversation, configuration: configuration).run()
+        case .backupVerify: VerifyCommand(conversation: conversation, configuration: configuration).run()
+        case .restore: RestoreCommand(conversation: conversation, configuration: configuration).run()
         case .secretCreate: SecretCommand(invocation: invocation, configuration: configuration).run()
         }
     }

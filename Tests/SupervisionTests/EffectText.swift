@@ -97,6 +97,7 @@ enum EffectText {
             "rewind to \(plan.source.member) as \(plan.source.applicationName), \(plan.divergence);"
                 + " siblings \(names(plan.siblings.map(\.member)))"
         case .tendSlots(let care): text(care)
+        case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"

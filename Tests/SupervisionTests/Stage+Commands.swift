@@ -233,7 +233,7 @@ extension Stage {
         case .promote: postgres.state = .primary
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
-        case .configure, .tendSlots, .fetchSlots, .checkpoint: break
+        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive: break
         }
     }
 

@@ -84,7 +84,7 @@ final class OrderLane {
         case .rewind(let plan): rewind(plan, job, done)
         case .configure(let configuration): configure(configuration, done)
         case .checkpoint: checkpoint(done)
-        case .tendSlots, .fetchSlots: after(.milliseconds(2)) { done(.done) }
+        case .tendSlots, .fetchSlots, .archive: after(.milliseconds(2)) { done(.done) }
         }
     }
 

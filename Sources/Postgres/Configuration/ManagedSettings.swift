@@ -163,6 +163,7 @@ struct ManagedSettings {
         var text = "# Written by matriarchd; changes are lost.\n"
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         for (key, value) in try values(configuration, level) { text += "\(key) = '\(value)'\n" }
+        text += try ArchiveSettings.prepare(configuration, instance)
         let stage = configuration.security?.tls ?? .off
         text += instance.replicationTLS(at: stage)?.includeLine ?? ""
         if stage != .off { text += TLSFiles(instance).includeLine }

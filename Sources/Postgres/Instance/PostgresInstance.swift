@@ -24,6 +24,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var hasPooler = false
     /// Nil where members authenticate each other by password alone.
     public var replicationTLS: ReplicationTLS?
+    /// The value of `pgbackrest_program`; nil has the program searched for.
+    public var backupProgram: String?
 
     public init(
         dataDirectory: String, binDirectory: String, runtimeDirectory: String, socketDirectory: String,

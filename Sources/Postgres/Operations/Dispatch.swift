@@ -7,18 +7,21 @@ extension OperationContext {
     func outcome(of order: PostgresOrder) -> PostgresOutcome {
         let result: PostgresOutcome.Result
         var slots: SlotReport?
+        var archive: ArchiveOutcome?
         do {
-            result = try perform(SourcePassword(instance: instance).settled(in: order), &slots)
+            result = try perform(SourcePassword(instance: instance).settled(in: order), &slots, &archive)
         } catch let error as Impossible {
             result = .impossible(error.description)
         } catch {
             result = .failed("\(error)")
         }
-        return PostgresOutcome(result: result, report: Self.report(by: statusQuery), slots: slots)
+        var outcome = PostgresOutcome(result: result, report: Self.report(by: statusQuery), slots: slots)
+        outcome.archive = archive
+        return outcome
     }
 
     private func perform(
-        _ order: PostgresOrder, _ slots: inout SlotReport?
+        _ order: PostgresOrder, _ slots: inout SlotReport?, _ archive: inout ArchiveOutcome?
     ) throws -> PostgresOutcome.Result {
         switch order {
         case .initialize(let attempt, let credentials):
@@ -36,6 +39,7 @@ extension OperationContext {
         case .tendSlots(let care): try TendSlots(care: care).run(in: self, found: &slots)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
+        case .archive(let plan): archive = try ArchiveRound(plan: plan).run(in: self)
         }
         return .done
     }

@@ -40,7 +40,9 @@ struct Initialize {
             ], limit: 300)
         // The server log and the agent's log often end up in one stream.
         let prefix = "\nlog_line_prefix = 'postgres %m [%p] %q%u@%d %r '\n"
-        _ = try Files.append(unfinished + "/postgresql.conf", Array(prefix.utf8), mode: 0o600)
+        // `archive_mode` takes a restart, so it is on before there is anything to archive to.
+        let archiving = "archive_mode = on\narchive_command = '\(ArchiveSettings.idleCommand)'\n"
+        _ = try Files.append(unfinished + "/postgresql.conf", Array((prefix + archiving).utf8), mode: 0o600)
         try markBootstrap(in: unfinished)
         try Files.removeTree(instance.dataDirectory)
         try Files.renameDurably(unfinished, to: instance.dataDirectory)

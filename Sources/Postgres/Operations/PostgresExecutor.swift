@@ -7,7 +7,7 @@ internal import Synchronization
 /// idempotent.
 ///
 /// Foreground operations run one after the other. Background operations (settings, slots) run beside them,
-/// and checkpoints beside both. All methods MUST be called on the loop's thread, and all handlers are called
+/// and so do checkpoints and archiving. All methods MUST be called on the loop's thread, and all handlers are called
 /// there.
 public final class PostgresExecutor {
     private let instance: PostgresInstance
@@ -17,8 +17,8 @@ public final class PostgresExecutor {
     private let foreground: OperationLane
     private let background: OperationLane
     private let checkpoints: OperationLane
+    private let archive: OperationLane
     private let verified = Verified()
-    private var isArchiving = false
     private var running: [JobID: Cancellation] = [:]
 
     public init(
@@ -34,6 +34,7 @@ public final class PostgresExecutor {
         foreground = try OperationLane("pg-orders", loop, instance, keepsSession: true)
         background = try OperationLane("pg-background", loop, instance, keepsSession: false)
         checkpoints = try OperationLane("pg-checkpoint", loop, instance, keepsSession: false)
+        archive = try OperationLane("pg-archive", loop, instance, keepsSession: false)
     }
 
     /// Begins an operation.
@@ -61,6 +62,7 @@ public final class PostgresExecutor {
             case .foreground: foreground
             case .background: background
             case .checkpoint: checkpoints
+            case .archive: archive
             }
         do {
             let work = lane.work(order, instance, guardEndpoint, verified, cancellation, forwarder.tell)
@@ -83,7 +85,6 @@ public final class PostgresExecutor {
 
     /// Streaming under the name of a valid member proves a clone, so the data that it replaced may go.
     private func tidyUp(after order: PostgresOrder, _ outcome: PostgresOutcome) {
-        if case .tendSlots = order, outcome.report.state == .primary { archivePlaceholders() }
         guard case .follow(let upstream) = order, outcome.result == .done,
             upstream.applicationName.hasPrefix(Member.synchronousPrefix)
         else { return }
@@ -92,26 +93,6 @@ public final class PostgresExecutor {
         } catch {
             // The next follow tries again.
             Log.info("the old data directory stays for now", [("reason", error.description)])
-        }
-    }
-
-    /// Each round of `TendSlots` retries an archive that was unavailable, on a lane that nothing waits for.
-    private func archivePlaceholders() {
-        if isArchiving { return }
-        let work: @Sendable () -> Void = { [instance, guardEndpoint, verified] in
-            let context = OperationContext(
-                instance: instance, guardEndpoint: guardEndpoint, verified: verified,
-                cancellation: Cancellation(), tell: { _ in },
-                statusQuery: StatusQuery(instance))
-            Archive(context: context).archivePlaceholders()
-        }
-        do {
-            try checkpoints.thread.submit(work) { [weak self] _ in self?.isArchiving = false }
-            isArchiving = true
-        } catch {
-            Log.info(
-                "placeholder timeline history files are not archived for now", [("reason", error.description)]
-            )
         }
     }
 
@@ -125,6 +106,7 @@ public final class PostgresExecutor {
         foreground.thread.stop()
         background.thread.stop()
         checkpoints.thread.stop()
+        archive.thread.stop()
     }
 }
 

@@ -74,6 +74,7 @@ extension ClusterDocument {
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
         configuration.memberNames = members.map(\.id.name)
         configuration.settings = postgresSettings
+        configuration.backup = backup
         (configuration.clusterID, configuration.security) = (clusterID, security)
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)
         return configuration

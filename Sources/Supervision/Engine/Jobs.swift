@@ -30,6 +30,7 @@ struct Jobs: Sendable {
     private(set) var foreground: Job?
     private(set) var background: Job?
     private(set) var checkpoint: Job?
+    private(set) var archive: Job?
     /// At most one for each kind, the newest last. Two kinds that fail in turn keep their own backoff.
     private var failures: [Failure] = []
     private var nextID: JobID = 1
@@ -65,7 +66,8 @@ struct Jobs: Sendable {
     /// - Parameter error: nil when the order succeeded.
     /// - Returns: nil when no such job runs.
     mutating func finished(_ id: JobID, error: String?, at now: Instant) -> Job? {
-        guard let job = [background, checkpoint, foreground].first(where: { $0?.id == id }) ?? nil else {
+        guard let job = [background, checkpoint, archive, foreground].first(where: { $0?.id == id }) ?? nil
+        else {
             return nil
         }
         let (kind, count) = (job.order.kind, failureCount(of: job.order.kind))
@@ -93,6 +95,7 @@ struct Jobs: Sendable {
             case .foreground: foreground
             case .background: background
             case .checkpoint: checkpoint
+            case .archive: archive
             }
         }
         set {
@@ -100,6 +103,7 @@ struct Jobs: Sendable {
             case .foreground: foreground = newValue
             case .background: background = newValue
             case .checkpoint: checkpoint = newValue
+            case .archive: archive = newValue
             }
         }
     }

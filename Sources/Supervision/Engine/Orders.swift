@@ -26,7 +26,7 @@ extension Node {
     mutating func recordStart(of order: PostgresOrder) {
         func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
         switch order {
-        case .checkpoint, .configure, .tendSlots: return
+        case .checkpoint, .configure, .tendSlots, .archive: return
         case .fetchSlots(let plan):
             let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
             record(.fetchSlots, .notice, "\(me) copies \(what), to load them when Postgres restarts")
@@ -52,7 +52,10 @@ extension Node {
     }
 
     mutating func orderNoted(_ id: JobID, _ text: String) {
-        if jobs.foreground?.id == id || jobs.background?.id == id { record(.note, .notice, "\(me): \(text)") }
+        guard [jobs.foreground, jobs.background, jobs.archive].contains(where: { $0?.id == id }) else {
+            return
+        }
+        record(.note, .notice, "\(me): \(text)")
     }
 
     mutating func cancelOrder(because reason: String) {

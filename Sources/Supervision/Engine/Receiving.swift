@@ -86,6 +86,7 @@ extension Node {
         let isJoining = store.data.state == .joining && jobs.foreground == nil && postgres.state == .standby
         rejoin.heard(beacon, whileJoining: isJoining)
         noteSlots(beacon)
+        archiving.heard(beacon)
         for line in envelope.roster ?? [] where line.member != me {
             peers.heard(line, at: now)
             if let seen = line.witnessed { witness(seen) }

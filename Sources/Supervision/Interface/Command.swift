@@ -28,6 +28,8 @@ public enum Command: Hashable, Codable, Sendable {
     case configure(SettingsChange)
     /// Change the access rules, a password or the secret.
     case secure(SecurityChange)
+    /// Set backups up, or record what became of them.
+    case backup(BackupChange)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -47,6 +49,7 @@ public enum Command: Hashable, Codable, Sendable {
         case resume = "resume"
         case configure = "configure"
         case secure = "secure"
+        case backup = "backup"
         case signalSwitchover = "signalSwitchover"
         case stop = "stop"
     }
@@ -98,6 +101,10 @@ public enum Command: Hashable, Codable, Sendable {
         case _0 = "_0"
     }
 
+    private enum BackupCodingKeys: String, CodingKey {
+        case _0 = "_0"
+    }
+
     private enum ConfigureCodingKeys: String, CodingKey {
         case _0 = "_0"
     }
@@ -115,7 +122,7 @@ extension Command {
     var route: Route {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
-            .reinitialize, .pause, .resume, .configure, .secure:
+            .reinitialize, .pause, .resume, .configure, .secure, .backup:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -1,6 +1,13 @@
 /// The kinds of events that this release records. Programs rely on the raw values: none is ever changed.
 public enum EventKind: String, CaseIterable, Sendable {
     case abdicated = "abdicated"
+    case archiveFails = "archive-fails"
+    case archiveGap = "archive-gap"
+    case archiveHoldLost = "archive-hold-lost"
+    case archivesAgain = "archives-again"
+    case backup = "backup"
+    case backupFails = "backup-fails"
+    case backupOld = "backup-old"
     case cancelled = "cancelled"
     case certificate = "certificate"
     case clone = "clone"
@@ -69,6 +76,7 @@ public enum EventKind: String, CaseIterable, Sendable {
     case switchoverAbandoned = "switchover-abandoned"
     case undecided = "undecided"
     case unpromotable = "unpromotable"
+    case verifyFails = "verify-fails"
     case voteGiven = "vote-given"
     case voteTaken = "vote-taken"
     case walSpaceAgain = "wal-space-again"

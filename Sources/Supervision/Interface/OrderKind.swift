@@ -13,6 +13,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case tendSlots = "tend-slots"
     case fetchSlots = "fetch-slots"
     case checkpoint
+    case archive
 
     /// Each lane runs one order at a time, beside those of the other lanes.
     public enum Lane: Sendable {
@@ -20,6 +21,8 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case background
         /// A checkpoint may take minutes, and no other order waits for it.
         case checkpoint
+        /// Nor does any wait for the WAL archive, which may hang.
+        case archive
     }
 
     public var lane: Lane {
@@ -28,6 +31,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint: .checkpoint
+        case .archive: .archive
         }
     }
 
@@ -47,6 +51,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"
         case .checkpoint: "running a checkpoint"
+        case .archive: "archiving WAL"
         }
     }
 }
@@ -67,6 +72,7 @@ extension PostgresOrder {
         case .tendSlots: .tendSlots
         case .fetchSlots: .fetchSlots
         case .checkpoint: .checkpoint
+        case .archive: .archive
         }
     }
 
@@ -78,7 +84,7 @@ extension PostgresOrder {
         case .clone(let plan): plan.source
         case .rewind(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint:
+            .tendSlots, .fetchSlots, .checkpoint, .archive:
             nil
         }
     }

@@ -39,7 +39,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     /// Run a checkpoint. With `successor`, the next primary's application name, switch to a new WAL segment
     /// afterwards.
     case checkpoint(successor: String? = nil)
-
+    /// On the primary: archive what former primaries have left, and find how far the archive is complete.
+    case archive(ArchivePlan)
 }
 
 /// Where a standby streams from.
@@ -178,6 +179,7 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var settings: [PostgresSetting] = []
     public var clusterID = ""
     public var security: Security?
+    public var backup: BackupPolicy?
 
     public init(
         synchronousStandbys: SynchronousStandbys, memberAddresses: [String], slots: [String],
@@ -220,6 +222,10 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var report: PostgresReport
     /// The existing slots, after `tendSlots` and after the stop of a primary.
     public var slots: SlotReport?
+    /// After `archive`.
+    public var archive: ArchiveOutcome?
+    /// After `tendSlots`: Postgres had given up WAL that was held for the archive.
+    public var hasLostHold = false
 
     public init(result: Result, report: PostgresReport, slots: SlotReport? = nil) {
         self.result = result

@@ -87,6 +87,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var slotDigest: String?
     /// Postgres presents an operator's certificate instead of the agents'; nil when that is not known.
     public var showsOwnCertificate: Bool?
+    /// Primary: `archive_mode` is on, with a library or a command that does something.
+    public var archives = false
 
     public init(state: State, takenAt: Instant) {
         self.state = state

@@ -36,6 +36,9 @@ public struct ClusterDocument: RegisterDocument {
         /// Nil while no key is revoked.
         var revokedKeys: [RevokedKey]?
         var security: Security?
+        var backup: BackupPolicy?
+        var backupRecord: BackupRecord?
+        var backupVerification: BackupVerification?
 
         private enum CodingKeys: String, CodingKey {
             case clusterID = "clusterID"
@@ -63,6 +66,9 @@ public struct ClusterDocument: RegisterDocument {
             case wantedLeaseMilliseconds = "wantedLeaseMilliseconds"
             case revokedKeys = "revokedKeys"
             case security = "security"
+            case backup = "backup"
+            case backupRecord = "backupRecord"
+            case backupVerification = "backupVerification"
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -187,6 +193,19 @@ public struct ClusterDocument: RegisterDocument {
     public var security: Security? {
         get { cell[0].security }
         set { cell[0].security = newValue }
+    }
+    /// Nil until an operator sets backups up.
+    public var backup: BackupPolicy? {
+        get { cell[0].backup }
+        set { cell[0].backup = newValue }
+    }
+    public var backupRecord: BackupRecord? {
+        get { cell[0].backupRecord }
+        set { cell[0].backupRecord = newValue }
+    }
+    public var backupVerification: BackupVerification? {
+        get { cell[0].backupVerification }
+        set { cell[0].backupVerification = newValue }
     }
 
     public var lease: Duration { .milliseconds(leaseMilliseconds) }

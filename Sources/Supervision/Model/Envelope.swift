@@ -151,6 +151,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var slots: SlotReport?
     /// The member that may restart its Postgres to load slot copies.
     public var slotLoader: MemberID?
+    /// Nil while the primary does not archive WAL, and from an agent of release 0.2.
+    public var archive: ArchiveNews?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
     public var final: Position?
     /// Orders the sender's beacons. Equal beacons of one instant share a number.
@@ -168,6 +170,7 @@ public struct Beacon: Hashable, Codable, Sendable {
         case copiers = "copiers"
         case slots = "slots"
         case slotLoader = "slotLoader"
+        case archive = "archive"
         case final = "final"
         case sequence = "sequence"
     }
@@ -233,6 +236,8 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var securityRevision: Int?
     /// See `PostgresReport.showsOwnCertificate`.
     public var showsOwnCertificate: Bool?
+    /// How far the archive is complete, by the last word of a primary.
+    public var archivedUpTo: Position?
 
     private enum CodingKeys: String, CodingKey {
         case dataState = "dataState"
@@ -264,6 +269,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
         case primaryFault = "primaryFault"
         case securityRevision = "securityRevision"
         case showsOwnCertificate = "showsOwnCertificate"
+        case archivedUpTo = "archivedUpTo"
     }
 
     /// Bytes of WAL that the member has received and must replay before it can take writes.

@@ -41,6 +41,7 @@ extension Node {
             beacon.copiers = shareCloneTurns()
             beacon.slots = slotsToTell
             beacon.slotLoader = slotLoader
+            beacon.archive = archiving.news
         }
         beacon.opened = isOpen
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }

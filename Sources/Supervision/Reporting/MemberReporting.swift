@@ -46,6 +46,7 @@ extension Node {
         tellSlots(&report)
         report.securityRevision = securityRevision
         report.showsOwnCertificate = postgres.report?.showsOwnCertificate
+        report.archivedUpTo = archiving.upTo
         report.serving = isServing
         let failing = checks.failing(at: now)
         if !failing.isEmpty { report.failingChecks = failing }

@@ -25,6 +25,7 @@ extension Node {
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
         report.security = securityStatus(document)
+        (report.archive, report.backup) = (archiving.news, backupStatus(document))
         report.primary = openPrimary?.name
         if isOpen {
             report.writable = writableUntil.map { now < $0 } ?? false

@@ -127,10 +127,14 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var blockages: [Explanation.Blockage]?
     /// Nil in a cluster that release 0.2 began, until its operator turns something on.
     public var security: SecurityStatus?
+    /// Nil while WAL is not archived.
+    public var archive: ArchiveNews?
+    /// Nil until an operator sets backups up.
+    public var backup: BackupStatus?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
-            reason, document, overrides, security
+            reason, document, overrides, security, archive, backup
         case systemIdentifier = "system_identifier"
         case primaryRegion = "primary_region"
         case leaseLeftMilliseconds = "lease_left_ms"
@@ -176,6 +180,8 @@ extension StatusReport {
         try keys.encode(overrides ?? [], forKey: .overrides)
         try keys.encode(blockages ?? [], forKey: .blockages)
         try keys.encode(security, forKey: .security)
+        try keys.encode(archive, forKey: .archive)
+        try keys.encode(backup, forKey: .backup)
     }
 }
 

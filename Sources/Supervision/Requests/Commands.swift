@@ -95,6 +95,7 @@ extension Node {
         case (.resume, let document?): return judgeResume(document)
         case (.configure(let change), let document?): return judgeSettings(change, document)
         case (.secure(let change), let document?): return judgeSecurity(change, document)
+        case (.backup(let change), let document?): return judgeBackup(change, document)
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")

@@ -89,10 +89,10 @@ extension Node {
 
     /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
     /// not heard counts as such an agent only in a cluster that has never used any of this.
-    private func olderAgentObjection(_ document: ClusterDocument) -> CommandAnswer? {
+    func olderAgentObjection(_ document: ClusterDocument) -> CommandAnswer? {
         for member in document.members.map(\.id) where member != me {
             guard let report = report(of: member)?.report else {
-                if document.security != nil { continue }
+                if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(
                     "\(member) can't be reached, and may run a matriarchd that would ignore this: bring it "
                         + "back, or remove it if it is gone for good (`matriarch member remove \(member)`)")

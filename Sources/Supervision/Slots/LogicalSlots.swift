@@ -182,6 +182,8 @@ public struct SlotCare: Hashable, Codable, Sendable {
     public var marks: [Mark] = []
     /// The standby withdraws its feedback for a moment, so that the primary accepts an older `catalog_xmin`.
     public var renewsFeedback = false
+    /// Nil leaves the hold as it is, or absent.
+    public var archiveHold: ArchiveHold?
 
     public init(_ physical: [SlotGoal]) { self.physical = physical }
 }

@@ -75,6 +75,10 @@ final class ControlHandler: ControlServerDelegate {
         case .certificateAuthority: helpers.certificates.take(call)
         case .passwordRotate, .secretRotate: helpers.rotation.take(call)
         case .accountRequest: helpers.accounts.take(call)
+        case .backupConfigure: helpers.backups.repository.take(call)
+        case .backupCreate, .backupList: helpers.backups.keeper.take(call)
+        case .backupVerify: helpers.backups.verifier.take(call)
+        case .restore: helpers.backups.restorer.take(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach:
             call.fail(.usage, "\(entry.name) is not for the agent")

@@ -16,11 +16,12 @@ final class PeerQuestionHandler {
     private let access: AccessHandler
     private let sessions: SessionsHandler
     private let accounts: AccountHandler
+    private let backups: Backups
 
     init(
         node: any NodeView, sender: EnvelopeSender, journal: EventJournal, doctor: Doctor,
         settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler,
-        access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler
+        access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler, backups: Backups
     ) {
         self.node = node
         self.sender = sender
@@ -30,6 +31,7 @@ final class PeerQuestionHandler {
         self.inquiries = inquiries
         self.proxyHandler = proxyHandler
         (self.access, self.sessions, self.accounts) = (access, sessions, accounts)
+        self.backups = backups
     }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -51,6 +53,10 @@ final class PeerQuestionHandler {
         case .access: access.answerPeer(matter, say)
         case .sessions: sessions.answerPeer(matter, say)
         case .accounts: accounts.answerPeer(matter, say)
+        case .repository: backups.repository.answerPeer(matter, say)
+        case .backup: backups.keeper.answerPeer(matter, say)
+        case .verify: backups.verifier.answerPeer(matter, say)
+        case .restore: backups.restorer.answerPeer(matter, say)
         case nil:
             guard let question = ProxyQuestion(text) else { return }
             proxyHandler.answer(question) { [weak self] in self?.reply(id, text: $0.text, on: channel) }

@@ -24,6 +24,14 @@ final class PeerQuestions {
         case sessions = "sessions"
         /// Asks the primary's agent to work on roles or databases.
         case accounts = "accounts"
+        /// Asks a member to try a backup repository.
+        case repository = "repository"
+        /// Asks the primary's agent for a backup, or how far one has got.
+        case backup = "backup"
+        /// Asks a member for a restore test, or how far one has got.
+        case verify = "verify"
+        /// Asks the primary's agent to have its newest WAL archived.
+        case restore = "restore"
     }
 
     struct Answer {

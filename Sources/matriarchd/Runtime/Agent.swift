@@ -87,6 +87,7 @@ final class Agent {
         certificates?.onEvent = { [unowned self] in tell(.certificate, $0, $1) }
         secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
+        helpers.backups.submit { [unowned self] in request($0, $1) }
         followSecret()
         publisher.show(journal.newest)
     }
@@ -138,6 +139,7 @@ final class Agent {
         if let document = local.node.document { credentialFiles.follow(document.credentials) }
         hooks.note(local.node.roleForOthers, local.configuration, term: local.node.term)
         reportDifferences()
+        helpers.backups.follow()
         gatherNewsOfNewPrimary()
     }
 
@@ -272,6 +274,7 @@ final class Agent {
 
     private func finish() {
         exitCode = 0
+        helpers.backups.stop()
         onExit?()
     }
 

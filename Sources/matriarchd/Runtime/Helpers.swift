@@ -17,6 +17,7 @@ struct Helpers {
     let certificates: CertificateHandler
     let rotation: RotationHandler
     let accounts: AccountHandler
+    let backups: Backups
     let questionHandler: PeerQuestionHandler
 
     init(
@@ -36,9 +37,10 @@ struct Helpers {
         certificates = CertificateHandler(node: node, loop: loop, peers: peers)
         rotation = RotationHandler(node: node, loop: loop, peers: peers)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
+        backups = Backups(node: node, loop: loop, peers: peers)
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
             inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
-            accounts: accounts)
+            accounts: accounts, backups: backups)
     }
 }

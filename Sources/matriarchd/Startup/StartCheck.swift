@@ -15,6 +15,7 @@ extension Configuration {
             port: postgresPort, listenAddresses: listenAddress,
             clusterName: clusterName, adminRole: adminRole)
         instance.walDirectory = walDirectory
+        instance.backupProgram = pgbackrestProgram
         instance.operatorRole = operatorRole
         instance.hasPooler = pgbouncerSocket != nil
         if replicationCertificates != .off, nodeKind == .data {

@@ -35,7 +35,7 @@ struct OrderChecker: Checker {
                 return "\(machine.id) starts as primary and no committed document names it"
             }
             return nil
-        case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint:
+        case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint, .archive:
             return nil
         }
     }

@@ -1,0 +1,7 @@
+extension CommandTable {
+    static let restore = [
+        CommandEntry(
+            id: .restore, aliases: [], summary: "Not built.", details: "", flags: [], isReadOnly: false,
+            place: .agent, exits: [.done, .refused])
+    ]
+}

@@ -1,0 +1,110 @@
+import Consensus
+
+/// What a member knows of the WAL archive (protocol: Archive).
+struct Archiving: Sendable {
+    /// The least time between two rounds.
+    static let hastyRound = Duration.seconds(1)
+    /// The time between two rounds while archiving fails, or no segment is completed.
+    static let slowRound = Duration.seconds(5)
+    static let idleRound = Duration.seconds(60)
+    /// A failure that ends sooner raises no alarm.
+    static let patience = Duration.seconds(10)
+
+    /// Whether the primary archives; nil until a primary has said.
+    private(set) var isOn: Bool?
+    /// The archive is complete up to here, as the last primary said. A failover may have cut the history
+    /// before this position.
+    private(set) var upTo: Position?
+    /// The failure that the primary has raised an alarm for.
+    private(set) var failure: String?
+    /// On the primary: its last round since Postgres started or was promoted.
+    private(set) var lastRound: (at: Instant, nextAt: LSN, failingSince: Instant?)?
+
+    var news: ArchiveNews? { isOn == true ? ArchiveNews(upTo: upTo, failure: failure) : nil }
+
+    mutating func heard(_ beacon: Beacon) {
+        // A primary that is not open yet may not know whether its Postgres archives.
+        guard let news = beacon.archive else { return beacon.opened ? turnedOff() : () }
+        (isOn, upTo, failure) = (true, news.upTo ?? upTo, news.failure)
+    }
+
+    mutating func primaryReported(archives: Bool) { if archives { isOn = true } else { turnedOff() } }
+
+    mutating func becomingPrimary() { (lastRound, failure) = (nil, nil) }
+
+    /// Timeline numbers of an earlier generation may stand for other WAL now.
+    mutating func generationChanged() { upTo = nil }
+
+    private mutating func turnedOff() { (isOn, upTo, failure, lastRound) = (false, nil, nil, nil) }
+
+    mutating func roundEnded(_ outcome: ArchiveOutcome, on timeline: Timeline, at now: Instant) {
+        guard isOn == true else { return }
+        let since = outcome.failure == nil ? nil : lastRound?.failingSince ?? now
+        lastRound = (now, outcome.nextAt, since)
+        upTo = Position(timeline: timeline, lsn: outcome.upTo)
+        failure = since.flatMap { now - $0 >= Self.patience ? outcome.failure?.bounded : nil }
+    }
+
+    func isRoundDue(written: LSN, at now: Instant) -> Bool {
+        guard isOn == true else { return false }
+        guard let lastRound else { return true }
+        if lastRound.failingSince != nil { return now - lastRound.at >= Self.slowRound }
+        return now - lastRound.at >= (written >= lastRound.nextAt ? Self.hastyRound : Self.idleRound)
+    }
+}
+
+extension Rule {
+    static let tendArchive = Rule(
+        name: "tend-archive",
+        why: "The open primary archives the WAL that former primaries did not, and tells how far that is.",
+        applies: { node in
+            guard node.archiving.isOn == true, node.jobs.archive == nil, node.isOpen,
+                !node.switchover.isRunning, let written = node.postgres.report?.position?.lsn
+            else { return false }
+            return node.archiving.isRoundDue(written: written, at: node.now) && node.mayTry(.archive)
+        },
+        action: { .order(.archive(ArchivePlan(from: $0.archivedByAnyWord))) })
+}
+
+extension Node {
+    /// What a primary's word on the archive means for the history as it is now: WAL past a fork does not
+    /// count. Nil for a timeline that the committed document does not have yet.
+    private func archived(by word: Position?) -> LSN? {
+        guard let word, let document else { return nil }
+        switch document.standing(of: word) {
+        case .current, .ancestor: return word.lsn
+        case .diverged: return document.divergence(of: word)?.fork.lsn
+        case .unknown: return nil
+        }
+    }
+
+    /// This member's agent may have restarted since the last primary spoke, while others still know.
+    fileprivate var archivedByAnyWord: LSN? {
+        let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
+        return ([archiving.upTo] + others).compactMap(archived(by:)).max()
+    }
+
+    var archiveHold: ArchiveHold? {
+        archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
+    }
+
+    mutating func concludeArchiveRound(_ outcome: PostgresOutcome) {
+        guard let round = outcome.archive, writesAsPrimary, let timeline = view.primary?.timeline,
+            outcome.report.position?.timeline == timeline
+        else { return }
+        let before = archiving.failure
+        archiving.roundEnded(round, on: timeline, at: now)
+        if let missing = round.missing { record(.archiveGap, .alarm, missing) }
+        if let failure = archiving.failure, before == nil { record(.archiveFails, .alarm, failure) }
+        if archiving.failure == nil, before != nil {
+            record(.archivesAgain, .notice, "WAL is archived again")
+        }
+    }
+
+    mutating func recordLostHold() {
+        record(
+            .archiveHoldLost, .alarm,
+            "\(me) has removed WAL that is not archived, because it exceeded max_slot_wal_keep_size: the "
+                + "archive will have a gap if the primary is lost now")
+    }
+}

@@ -1,0 +1,86 @@
+/// What the primary last found in the repository. The repository is the truth; the document carries this
+/// summary so that every member can show it. Times are seconds since 1970, and keys are those of the status.
+public struct BackupRecord: Hashable, Codable, Sendable {
+    public struct Backup: Hashable, Codable, Sendable {
+        public var label: String
+        public var ended: Int64
+
+        private enum CodingKeys: String, CodingKey {
+            case label = "label"
+            case ended = "ended"
+        }
+
+        public init(label: String, ended: Int64) { (self.label, self.ended) = (label, ended) }
+    }
+
+    /// The limit of each text in a record or a verification.
+    public static let mostTextBytes = 1000
+
+    public var newest: Backup?
+    public var newestFull: Backup?
+    /// The earliest time that can be restored.
+    public var restorableFrom: Int64?
+    /// WAL that the archive lacks after the newest backup, so that no restore reaches the present.
+    public var gap: String?
+    /// Why the last backup failed, or the repository can't be read.
+    public var failure: String?
+    /// Which backup is older than the schedule allows.
+    public var overdue: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case newest = "newest"
+        case newestFull = "newest_full"
+        case restorableFrom = "restorable_from"
+        case gap = "gap"
+        case failure = "failure"
+        case overdue = "overdue"
+    }
+
+    public init() {}
+}
+
+/// The last restore test (`matriarch backup verify`).
+public struct BackupVerification: Hashable, Codable, Sendable {
+    /// When the test ended, in seconds since 1970.
+    public var ended: Int64
+    public var member: String
+    /// The label of the backup that was restored.
+    public var backup: String?
+    /// The position that replay had to reach.
+    public var target: LSN?
+    /// Nil when replay reached it.
+    public var failure: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case ended = "ended"
+        case member = "member"
+        case backup = "backup"
+        case target = "target"
+        case failure = "failure"
+    }
+
+    public init(ended: Int64, member: String, backup: String?, target: LSN?, failure: String?) {
+        (self.ended, self.member, self.backup) = (ended, member, backup)
+        (self.target, self.failure) = (target, failure)
+    }
+}
+
+/// What everybody may know of the backups: the key `backup` of the status.
+public struct BackupStatus: Hashable, Codable, Sendable {
+    public var repository: String
+    public var schedule: BackupSchedule
+    /// Nil until the primary has read the repository.
+    public var record: BackupRecord?
+    public var verification: BackupVerification?
+
+    private enum CodingKeys: String, CodingKey {
+        case repository = "repository"
+        case schedule = "schedule"
+        case record = "found"
+        case verification = "verified"
+    }
+
+    public init(repository: String, schedule: BackupSchedule) {
+        (self.repository, self.schedule) = (repository, schedule)
+    }
+}
