@@ -22,6 +22,7 @@ public struct NodeConfiguration: Sendable {
             "operator_password_file": secrets.operatorPasswordFile,
             "replication_password_file": secrets.replicationPasswordFile,
         ]
+        settings["pgbackrest_program"] = node.installation.machine.unpackedPgBackRest
         let others = founders.filter { $0 != node.address }
         if !others.isEmpty { settings["peers"] = others.joined(separator: ", ") }
         // Whoever is elsewhere only joins: a cluster is founded in one region.

@@ -4,14 +4,17 @@ public import Supervision
 
 /// Runs pgBackRest on one repository (docs/internals/backup.md). Every call blocks.
 ///
-/// All options are in a file of mode 0600, so that no key or passphrase appears among the arguments.
+/// All options are in a file of mode 0600, so that no key or passphrase appears among the arguments. Nothing
+/// else has a say: pgBackRest skips /etc/pgbackrest when it is given a file, and it gets no `PGBACKREST_*`.
 public struct PgBackRest: Sendable {
     let instance: PostgresInstance
     public let stanza: String
     /// Holds the settings file and pgBackRest's locks.
     let directory: String
 
-    /// - Parameter directory: nil for the cluster's repository, whose files the agent keeps up to date.
+    /// - Parameters:
+    ///   - stanza: empty for commands that need none.
+    ///   - directory: nil for the cluster's repository, whose files the agent keeps up to date.
     public init(_ instance: PostgresInstance, stanza: String, directory: String? = nil) {
         (self.instance, self.stanza) = (instance, stanza)
         self.directory = directory ?? instance.runtimeDirectory + "/pgbackrest"
@@ -28,55 +31,83 @@ public struct PgBackRest: Sendable {
         return places.map { $0 + "/pgbackrest" }.first { access($0, X_OK) == 0 } ?? "/usr/bin/pgbackrest"
     }
 
-    private var commonArguments: [String] { ["--config=\(settingsFile)", "--stanza=\(stanza)"] }
+    private var commonArguments: [String] {
+        ["--config=\(settingsFile)"] + (stanza.isEmpty ? [] : ["--stanza=\(stanza)"])
+    }
 
     /// The beginning of a command for Postgres' `archive_command` or `restore_command`.
     var shellCommand: String {
-        ([program] + commonArguments).map {
+        let words = ([program] + commonArguments).map {
             "'" + $0.replacing("'", with: "'\\''").replacing("%", with: "%%") + "'"
-        }.joined(separator: " ")
+        }
+        return "/usr/bin/env -i " + words.joined(separator: " ")
     }
 
     var archiveCommand: String { shellCommand + " archive-push %p" }
 
     public func write(_ policy: BackupPolicy) throws {
+        let text = try settings(policy)
         try Files.makeDirectory(directory)
-        let repository = policy.repository
-        var options = Self.place(of: repository.location) + repository.options + repository.secrets
-        if let authority = repository.certificateAuthority {
+        if let authority = policy.repository.certificateAuthority {
             _ = try Files.replaceIfDifferent(authorityFile, authority)
-            options.append(.init("repo1-storage-ca-file", authorityFile))
         }
-        let text = """
-            # Written by matriarchd; change it with: matriarch backup configure
-            [global]
-            \(options.map { "\($0.name)=\($0.value)" }.joined(separator: "\n"))
-            repo1-bundle=y
-            repo1-retention-full-type=time
-            repo1-retention-full=\(policy.schedule.retentionDays)
-            compress-type=zst
-            start-fast=y
-            lock-path=\(directory)
-            spool-path=\(directory)
-            log-level-file=off
-            log-timestamp=n
-
-            [\(stanza)]
-            pg1-path=\(instance.dataDirectory)
-            pg1-port=\(instance.port)
-            pg1-socket-path=\(instance.socketDirectory)
-            pg1-user=\(instance.clientParameters["user"] ?? instance.adminRole)
-            pg1-database=\(instance.clientParameters["dbname"] ?? "postgres")
-
-            """
         _ = try Files.replaceIfDifferent(settingsFile, text)
+    }
+
+    func isWritten(_ policy: BackupPolicy) throws(BackupError) -> Bool {
+        try settings(policy) == (try? Files.readText(settingsFile))
+    }
+
+    private func settings(_ policy: BackupPolicy) throws(BackupError) -> String {
+        let repository = policy.repository
+        var global = Self.place(of: repository.location) + repository.options + repository.secrets
+        if repository.certificateAuthority != nil {
+            global.append(.init("repo1-storage-ca-file", authorityFile))
+        }
+        global += [
+            .init("repo1-bundle", "y"), .init("repo1-retention-full-type", "time"),
+            .init("repo1-retention-full", "\(policy.schedule.retentionDays)"), .init("compress-type", "zst"),
+            .init("start-fast", "y"), .path("lock-path", directory), .path("spool-path", directory),
+            .init("log-level-file", "off"), .init("log-timestamp", "n"),
+        ]
+        let cores = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
+        var text = "# Written by matriarchd; change it with: matriarch backup configure\n"
+        text += try Self.section("global", global)
+        // A backup leaves half of the cores to Postgres.
+        for (command, workers) in [("backup", max(1, cores / 2)), ("restore", cores)] {
+            text += try Self.section(
+                "global:" + command, [.init("process-max", "\(min(workers, Self.mostWorkers))")])
+        }
+        guard !stanza.isEmpty else { return text }
+        let login = instance.clientParameters
+        return try text
+            + Self.section(
+                stanza,
+                [
+                    .path("pg1-path", instance.dataDirectory), .init("pg1-port", "\(instance.port)"),
+                    .path("pg1-socket-path", instance.socketDirectory),
+                    .init("pg1-user", login["user"] ?? instance.adminRole),
+                    .init("pg1-database", login["dbname"] ?? "postgres"),
+                ])
+    }
+
+    /// pgBackRest knows no quoting: a value is the rest of its line, `#` and `=` included.
+    private static func section(
+        _ name: String, _ options: [BackupRepository.Option]
+    ) throws(BackupError) -> String {
+        let lines = ["[\(name)]"] + options.map { "\($0.name)=\($0.value)" }
+        if let broken = lines.first(where: { $0.utf8.contains { $0 < UInt8(ascii: " ") } }) {
+            let option = String(decoding: broken.utf8.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
+            throw BackupError("pgBackRest can't take \(option): it has a line break or a control character")
+        }
+        return "\n" + lines.joined(separator: "\n") + "\n"
     }
 
     /// Removes the settings file with its secrets.
     public func forget() throws { if Files.exists(directory) { try Files.removeTree(directory) } }
 
     private static func place(of location: String) -> [BackupRepository.Option] {
-        guard location.hasPrefix("s3://") else { return [.init("repo1-path", location)] }
+        guard location.hasPrefix("s3://") else { return [.path("repo1-path", location)] }
         let parts = location.dropFirst("s3://".count).split(separator: "/").map(String.init)
         return [
             .init("repo1-type", "s3"), .init("repo1-s3-bucket", parts.first ?? ""),
@@ -86,6 +117,12 @@ public struct PgBackRest: Sendable {
 
     /// The most output that is read, enough for the names of a million WAL segments.
     private static let mostOutput = 128 << 20
+    private static let mostWorkers = 8
+
+    /// The options keep the operator's timeouts from ending the session of a backup.
+    private var environment: [String: String] {
+        ["LC_ALL": "C", "PATH": "/usr/bin:/bin", "PGOPTIONS": instance.localParameters["options"] ?? ""]
+    }
 
     /// Runs a command to its end, and kills it when this thread ends.
     ///
@@ -102,10 +139,11 @@ public struct PgBackRest: Sendable {
         do {
             child = try ChildProcess.spawn(
                 executable: program, arguments: commonArguments + arguments,
-                environment: PostgresInstance.plainEnvironment, workingDirectory: "/",
+                environment: environment, workingDirectory: "/",
                 standardOutput: .capture(limit: onLine == nil ? Self.mostOutput : 1 << 16),
                 standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)
         } catch { throw BackupError("pgBackRest can't be run: \(error)") }
+        Self.lower(child, isBulk: arguments.contains("backup") || arguments.contains("restore"))
         let deadline = limit.map(Deadline.after) ?? .max
         var pending: [UInt8] = []
         let split: (ChildProcess.Stream, ArraySlice<UInt8>) -> Void = { stream, bytes in
@@ -118,7 +156,8 @@ public struct PgBackRest: Sendable {
         while true {
             if let exit = child.wait(until: Deadline.after(.milliseconds(100)), onOutput: split) {
                 if exit.isSuccess { return child.captured(.output) }
-                throw BackupError(exit, said: child.captured(.error) + "\n" + child.captured(.output))
+                let said = child.captured(.error) + "\n" + child.captured(.output)
+                throw BackupError(exit, said: withoutSecrets(said))
             }
             let isLate = Deadline.isPast(deadline)
             guard isLate || !isWanted() else { continue }
@@ -127,6 +166,30 @@ public struct PgBackRest: Sendable {
             _ = child.wait()
             throw BackupError(isLate ? "pgBackRest did not end in time" : "pgBackRest was stopped")
         }
+    }
+
+    /// Takes away the agent's protection from the OOM killer, and lets Postgres go before bulk work. Workers
+    /// inherit both. Either fails only for a program that has ended, or that stands lower already.
+    private static func lower(_ child: ChildProcess, isBulk: Bool) {
+        try? Files.overwrite("/proc/\(child.pid)/oom_score_adj", Array("0".utf8))
+        if isBulk { setpriority(Int32(PRIO_PGRP.rawValue), id_t(child.pid), 10) }
+    }
+
+    /// An S3 server may quote the key in its refusal, and pgBackRest prints that.
+    private func withoutSecrets(_ text: String) -> String {
+        let lines = (try? Files.readText(settingsFile))?.split(separator: "\n") ?? []
+        let secrets = BackupRepository.Name.secrets.flatMap { name in
+            lines.filter { $0.utf8.starts(with: (name + "=").utf8) }
+                .map { String(decoding: $0.utf8.dropFirst(name.utf8.count + 1), as: UTF8.self) }
+        }
+        return secrets.sorted { $0.count > $1.count }.reduce(text) { $0.replacing($1, with: "<hidden>") }
+    }
+}
+
+extension BackupRepository.Option {
+    /// pgBackRest refuses a path with `//`.
+    fileprivate static func path(_ name: String, _ path: String) -> Self {
+        Self(name, "/" + path.split(separator: "/").joined(separator: "/"))
     }
 }
 
@@ -141,8 +204,18 @@ public struct BackupError: Error, CustomStringConvertible, Sendable {
     }
 
     init(_ exit: ChildProcess.Exit, said: String) {
-        let lines = said.split(whereSeparator: \.isNewline).drop { !$0.contains("ERROR:") }.prefix(4)
-        let text = lines.map { $0.split(separator: " ").joined(separator: " ") }.joined(separator: " | ")
+        let all = said.split(whereSeparator: \.isNewline).map { line in
+            // It quotes files that it can't read, encrypted ones too.
+            let legible = line.unicodeScalars.prefix { $0.value >= 0x20 && $0 != "\u{FFFD}" }.prefix(400)
+            return String(String.UnicodeScalarView(legible)).split(separator: " ").joined(separator: " ")
+        }
+        let error = all.drop { !$0.contains("ERROR:") }
+        // The answer of an S3 server stands after the request's and its own headers.
+        let code = error.lazy.compactMap { $0.firstMatch(of: #/<Code>(\w+)</Code>/#) }.first.map {
+            String($0.1)
+        }
+        let lines = error.isEmpty ? all.suffix(2) : error.prefix { !$0.hasPrefix("*** ") }.prefix(4)
+        let text = (lines + (code.map { [$0] } ?? [])).joined(separator: " | ")
         var status: Int32?
         if case .status(let number) = exit { status = number }
         self.init("pgBackRest: \(text.isEmpty ? "\(exit)" : text)", status: status)

@@ -1,15 +1,189 @@
+import Consensus
 import Control
+import FoundationEssentials
 import Platform
+import Postgres
 import Supervision
 
+/// `matriarch backup configure`. All data members try a repository before the leader is asked for it.
 final class RepositoryHandler {
+    /// How long a change may take from the first request to the leader until this node has it committed.
+    private static let commitTimeout = Duration.seconds(15)
+
+    /// One call of the command, on its way.
+    private struct Change {
+        let call: ControlCall
+        let present: BackupPolicy?
+        let wanted: BackupPolicy?
+        var lines: [String] = []
+        /// The members whose Postgres runs with `archive_mode` off.
+        var toRestart: [String] = []
+
+        func has(_ flag: String) -> Bool { call.arguments[flag] != nil }
+        func tell(_ line: String) { call.server?.send(call.id, line: line) }
+        func end(_ line: String) { call.reply(RepositoryAnswer(wanted, lines: lines + [line])) }
+    }
+
     private let node: any NodeView
+    private let loop: EventLoop
+    private let trials: RepositoryTrials
     /// Hands a command to the node. `Agent` sets it before anything else is called.
     var request: NodeRequest = { _, _ in }
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) { self.node = node }
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop) = (node, loop)
+        trials = RepositoryTrials(node: node, loop: loop, peers: peers)
+    }
 
-    func take(_ call: ControlCall) { call.fail(.refused, "not built") }
+    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) { trials.answerPeer(matter, say) }
 
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {}
+    func take(_ call: ControlCall) {
+        guard let document = node.document else {
+            return call.fail(.tryAgain, "this node is in no cluster yet")
+        }
+        let present = document.backup
+        if call.arguments["off"] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
+        guard let matter = call.arguments["repository"] else {
+            let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
+            return call.reply(RepositoryAnswer(present, lines: present == nil ? [hint] : []))
+        }
+        guard let asked = try? JSONDecoder().decode(RepositoryRequest.self, from: Data(matter.utf8)) else {
+            return call.fail(.usage, "the request is not understood; are agent and command of one version?")
+        }
+        let wanted: BackupPolicy
+        do { wanted = try asked.applied(to: present, cluster: document.clusterName) } catch {
+            return call.fail(.usage, error.description)
+        }
+        let change = Change(call: call, present: present, wanted: wanted)
+        guard asked.repository.isEmpty else { return look(change, RepositoryTrial(wanted)) }
+        if change.has("dry-run") { return change.end("The schedule would be changed") }
+        commit(change) { change.end("The schedule is changed") }
+    }
+
+    private func turnOff(_ change: Change) {
+        guard let location = change.present?.repository.location else {
+            return change.end("Backups are off already")
+        }
+        if change.has("dry-run") {
+            return change.end("Backups and WAL archiving would end; \(location) would stay as it is")
+        }
+        commit(change) { change.end("Backups and WAL archiving are off; \(location) stays as it is") }
+    }
+
+    // MARK: trying
+
+    private func look(_ change: Change, _ trial: RepositoryTrial) {
+        guard let primary = node.openPrimary else {
+            return change.call.fail(.tryAgain, "the cluster has no primary to test the repository")
+        }
+        var change = change
+        let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []
+        let started = node.status().members.filter { $0.reachable && $0.state == .started }.map(\.name)
+        let members = holders.filter { $0 == primary || started.contains($0.name) }
+        let absent = holders.filter { !members.contains($0) }.map(\.name).joined(separator: ", ")
+        if !absent.isEmpty {
+            guard change.has("yes") else {
+                let reason =
+                    "the repository can't be tested on \(absent): wait for state started, or say --yes"
+                return change.call.fail(.tryAgain, reason)
+            }
+            change.lines.append("warning: not tested on \(absent): run this command again later")
+        }
+        change.tell("Testing the repository on \(members.map(\.name).joined(separator: ", "))")
+        trials.run(.look, of: trial, on: members) { [self] results in
+            if let refusal = results.refusal { return refuse(change, refusal) }
+            change.toRestart = results.members { $0.needsRestart }
+            if let name = results.outcomes.lazy.compactMap(\.outcome?.ownArchiver).first {
+                let own =
+                    "the \(name) of \(results.members { $0.ownArchiver != nil }.joined(separator: ", "))"
+                guard change.has("yes") || change.has("dry-run") else {
+                    let reason =
+                        "\(own) would be replaced, and its archive get no more WAL: say --yes to agree"
+                    return change.call.fail(.refused, reason)
+                }
+                change.lines.append("warning: this replaces \(own), whose archive gets no more WAL")
+            }
+            write(change, trial, at: primary, members)
+        }
+    }
+
+    private func write(
+        _ change: Change, _ trial: RepositoryTrial, at primary: MemberID, _ members: [MemberID]
+    ) {
+        trials.run(.open, of: trial, on: [primary]) { [self] opened in
+            var trial = trial
+            trial.absent = opened.outcomes.first?.outcome?.absent ?? []
+            if let refusal = opened.refusal { return refuse(change, refusal) }
+            let undo = { [trials] (then: @escaping (RepositoryTrials.Results) -> Void) in
+                trials.run(.undo, of: trial, on: [primary], then)
+            }
+            trials.run(.join, of: trial, on: members) { [self] joined in
+                if let refusal = joined.refusal { return undo { _ in self.refuse(change, refusal) } }
+                guard change.has("dry-run") else { return keep(change, trial, at: primary) }
+                undo { undone in
+                    if let refusal = undone.refusal { return self.refuse(change, refusal) }
+                    change.end("The repository works, and backups would go there")
+                }
+            }
+        }
+    }
+
+    private func keep(_ change: Change, _ trial: RepositoryTrial, at primary: MemberID) {
+        trials.run(.keep, of: trial, on: [primary]) { [self] kept in
+            if let refusal = kept.refusal { return refuse(change, refusal) }
+            commit(change) { self.confirm(change, trial) }
+        }
+    }
+
+    private func refuse(_ change: Change, _ refusal: (code: ExitCode, reason: String)) {
+        let location = change.wanted?.repository.location ?? ""
+        change.call.fail(refusal.code, "\(location) can't be used, so nothing is changed: \(refusal.reason)")
+    }
+
+    // MARK: changing
+
+    /// Asks the leader until this node's committed document has the policy. A new leader may have lost it.
+    private func commit(_ change: Change, until end: Int64? = nil, _ done: @escaping () -> Void) {
+        let end = end ?? BootClock.now() + Self.commitTimeout.nanoseconds
+        if node.document?.backup == change.wanted { return done() }
+        guard node.document?.backup == change.present else {
+            return change.call.fail(.tryAgain, "another command has changed the backup settings meanwhile")
+        }
+        request(.backup(.policy(change.wanted))) { [self] answer in
+            guard answer.verdict != .refused else { return change.call.conclude(answer) }
+            guard BootClock.now() < end else {
+                let reason =
+                    answer.reason ?? "the change is not committed yet: see `matriarch backup configure`"
+                return change.call.fail(.tryAgain, reason)
+            }
+            loop.at(BootClock.now() + Duration.milliseconds(200).nanoseconds) {
+                self.commit(change, until: end, done)
+            }
+        }
+    }
+
+    private func confirm(_ change: Change, _ trial: RepositoryTrial) {
+        var change = change
+        let repository = trial.policy.repository
+        if repository.isEncrypted, change.present?.repository.isEncrypted != true {
+            change.lines.append("Keep the passphrase outside the cluster too: no restore works without it")
+        }
+        let isWaiting = change.toRestart.contains(node.openPrimary?.name ?? "")
+        if !change.toRestart.isEmpty {
+            change.lines.append(
+                "warning: archive_mode is off on \(change.toRestart.joined(separator: ", ")) until Postgres "
+                    + "restarts: run `matriarch restart --rolling`")
+        }
+        if isWaiting { return change.end("Backups to \(repository.location) begin after that restart") }
+        change.tell("Waiting for a WAL segment to arrive")
+        trials.run(.confirm, of: trial, on: [node.openPrimary].compactMap(\.self)) { results in
+            guard results.refusal != nil || results.outcomes.isEmpty else {
+                return change.end("Backups are set up: WAL arrives in \(repository.location)")
+            }
+            let reason = results.refusal?.reason ?? "the cluster has no primary"
+            change.call.fail(
+                .tryAgain,
+                "the settings are changed, but no WAL has arrived yet (see the server log): \(reason)")
+        }
+    }
 }

@@ -116,6 +116,9 @@ final class SettingsHandler {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
+        if node.document?.backup != nil, let reason = SettingsHandler.backupObjection(to: change) {
+            return done(CommandAnswer(verdict: .refused, reason: reason))
+        }
         let proposal = SettingsProposal(change, security: node.document?.security)
         guard let matter = proposal.json else { return }
         test(proposal) { [weak self, node, peers] own in
@@ -152,6 +155,15 @@ final class SettingsHandler {
             }
             done(answer)
         }
+    }
+
+    /// The refusal of a setting that the agents overrule while backups are configured.
+    private static func backupObjection(to change: SettingsChange) -> String? {
+        let taken = ["archive_mode", "archive_command", "archive_library", "archive_timeout"]
+        guard let name = change.set.map(\.name).first(where: taken.contains) else { return nil }
+        let flag = name == "archive_timeout" ? "--archive-timeout DURATION" : "--off"
+        return "\(name) would have no effect: matriarchd sets it while backups are configured. "
+            + "Use `matriarch backup configure \(flag)`"
     }
 
     /// The settings' `synchronous_commit`, if commits then do not wait for a standby's disk.
