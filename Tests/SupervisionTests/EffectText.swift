@@ -111,7 +111,12 @@ enum EffectText {
         let moves = care.advance.map { "\($0.slot) to \($0.to)" } + care.drop.map { "drop \($0)" }
         let marks = care.marks.map { "\($0.slot) \($0.provenIn.map { "proven in \($0)" } ?? "unproven")" }
         return "tend slots \(physical)" + (moves + marks).map { ", \($0)" }.joined()
-            + (care.renewsFeedback ? ", renew the feedback" : "")
+            + (care.renewsFeedback ? ", renew the feedback" : "") + text(care.archiveHold)
+    }
+
+    private static func text(_ hold: ArchiveHold?) -> String {
+        guard case .keep(let from) = hold else { return "" }
+        return ", hold WAL" + (from.map { " from \($0)" } ?? "")
     }
 
     private static func standbys(_ configuration: ManagedConfiguration) -> String {

@@ -175,7 +175,10 @@ extension Stage {
     /// then follows from the order, but for the words given.
     private func finish(_ command: ScriptCommand) throws {
         let wanted = command.has("background")
-        guard let place = orders.firstIndex(where: { ($0.order.kind.lane != .foreground) == wanted }) else {
+        let isMeant: (OrderKind) -> Bool = {
+            command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
+        }
+        guard let place = orders.firstIndex(where: { isMeant($0.order.kind) }) else {
             throw ScriptError(place: command.place, problem: "no such order is running")
         }
         let (job, order) = orders.remove(at: place)
@@ -200,7 +203,8 @@ extension Stage {
         }
         postgres = try Words(command).report(from: postgres, at: now)
         tellGuardOfProcess(after: order, didFail: didFail)
-        let outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
+        var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
+        (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
         pending.append(.postgresFinished(job, outcome))
         feed(.tick)
     }
@@ -310,11 +314,12 @@ extension Stage {
             let version = Version(term: term(command), index: (node?.hard.acceptedVersion.index ?? 0) + 1)
             entry = Entry(version: version, document: changed)
         }
-        let word = LeaderWord(
+        var word = LeaderWord(
             from: from, term: term(command), opened: command.has("opened"), isOpening: command.has("opening"),
             position: try command["at"].map(words.position),
             lacksCheckpoint: command.has("no-checkpoint"), copiers: words.names("copiers"),
             slots: try words.slots(), slotLoader: command["loader"].map { MemberID($0) }, repeatAt: now)
+        word.archive = try command["archived"].map { ArchiveNews(upTo: try words.position($0)) }
         let version = entry?.version ?? node?.hard.acceptedVersion ?? .none
         say(word, version: version, entry: entry, final: nil, isCommitted: !command.has("uncommitted"))
         feed(.tick)
@@ -414,6 +419,7 @@ extension Stage {
             return .forceQuorum(
                 region: command["region"], missing: Words(command).names("without"), consent(command))
         case "call-off": return .callOff
+        case "backup": return .backup(backupChange(command))
         case "configure": return .configure(try change(command))
         case "access":
             let policy = command["rules"].map { AccessPolicy(rules: $0, ident: "", dependsOnAddress: false) }

@@ -16,6 +16,7 @@ struct LeaderWord {
     var copiers: [MemberID]?
     var slots: SlotReport?
     var slotLoader: MemberID?
+    var archive: ArchiveNews?
     var repeatAt: Instant
 }
 
@@ -129,6 +130,7 @@ extension Stage {
         beacon.checkpointTimeline = word.lacksCheckpoint ? nil : beacon.primary?.timeline
         beacon.position = word.position
         beacon.copiers = word.copiers
+        beacon.archive = word.archive
         (beacon.slots, beacon.slotLoader) = (word.slots, word.slotLoader)
         beacon.final = final
         return beacon

@@ -212,6 +212,7 @@ struct Words {
             if state != report.state { report = PostgresReport(state: state, takenAt: now) }
             if state != .absent { report.systemIdentifier = known.systemIdentifier ?? 7 }
         }
+        if let text = command["archives"] { report.archives = text == "on" }
         if let gate = command["gate"] { report.gate = gate == "open" ? .open : .closed }
         if let text = command["settled"] { report.settled = text == "none" ? nil : try position(text) }
         if let text = command["at"] { report.position = text == "none" ? nil : try position(text) }
@@ -292,6 +293,7 @@ struct Words {
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
         report.securityRevision = try optional("revision")
+        report.archivedUpTo = try command["archived"].map(position)
         report.showsOwnCertificate = command["certificate"].map { $0 == "own" }
         report.unprotectedSlots = command["unprotected"].map { [$0] }
         report.heardSlots = command["heard-slots"].flatMap { UInt64($0) }

@@ -81,6 +81,7 @@ final class Faults {
             .pauseHerd, .switchoverToSpare, .forceFailover, .forceQuorum, .moveRegion, .changeSettings:
             changeMembers(fault)
         case .changeSecurity: changeSecurity()
+        case .breakArchive: world.archive.failsUntil = world.now + spell() * 4
         case .putBack: putBack()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }

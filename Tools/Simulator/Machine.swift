@@ -157,7 +157,8 @@ final class Machine {
     func bringForeignData() {
         isForeign = true
         postgres.directory = PostgresModel.Directory(
-            systemIdentifier: world.random.next() >> 1, log: world.wal.create(timeline: 1), marker: nil,
+            systemIdentifier: world.random.next() >> 1, log: world.wal.create(timeline: 1),
+            files: WALFiles(from: world.archive.number(of: WriteAheadLog.firstLSN)), marker: nil,
             checkpointTimeline: 1)
     }
 

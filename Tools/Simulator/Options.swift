@@ -36,11 +36,13 @@ public struct Options: Hashable, Sendable {
         case moveRegion
         case changeSettings
         case changeSecurity
+        case breakArchive
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
-            [.forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity].contains(self)
+            [.forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive]
+                .contains(self)
         }
     }
 
@@ -99,6 +101,8 @@ public struct Options: Hashable, Sendable {
     public var hangFailover = false
     /// The value of `tls` that the cluster is bootstrapped with.
     public var beginsWithTLS = true
+    /// Whether primaries archive their WAL.
+    public var archives = false
 
     /// Kinds of fault that are drawn and do not happen.
     public internal(set) var withheld: [Fault] = []
@@ -149,6 +153,7 @@ extension Options {
         options.drawRegions(seed: seed)
         options.drawSettings(seed: seed)
         options.drawSecurity(seed: seed)
+        options.drawArchive(seed: seed)
         return options
     }
 
@@ -180,6 +185,12 @@ extension Options {
         guard faultInterval != nil, random.chance(0.25) else { return }
         beginsWithTLS = random.chance(0.5)
         faults[.changeSecurity] = Int.random(in: 2...8, using: &random)
+    }
+
+    private mutating func drawArchive(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x4152_4348_4956)
+        archives = random.chance(0.3)
+        if archives, faultInterval != nil { faults[.breakArchive] = Int.random(in: 2...12, using: &random) }
     }
 
     private mutating func drawDurability(seed: UInt64) {

@@ -82,7 +82,9 @@ extension OrderLane {
     private func takeOver(_ source: Machine, _ configuration: ManagedConfiguration?) {
         guard let theirs = source.postgres.directory else { return }
         postgres.directory = PostgresModel.Directory(
-            systemIdentifier: theirs.systemIdentifier, log: theirs.log, marker: nil, stoppedCleanly: false,
+            systemIdentifier: theirs.systemIdentifier, log: theirs.log,
+            files: WALFiles(from: world.archive.number(of: theirs.log.end)), marker: nil,
+            stoppedCleanly: false,
             checkpointTimeline: theirs.checkpointTimeline, configuration: configuration)
     }
 

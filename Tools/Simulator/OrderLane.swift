@@ -84,22 +84,33 @@ final class OrderLane {
         case .rewind(let plan): rewind(plan, job, done)
         case .configure(let configuration): configure(configuration, done)
         case .checkpoint: checkpoint(done)
-        case .tendSlots, .fetchSlots, .archive: after(.milliseconds(2)) { done(.done) }
+        case .fetchSlots: after(.milliseconds(2)) { done(.done) }
+        case .tendSlots(let care):
+            after(.milliseconds(2)) { [self] in
+                postgres.tend(care.archiveHold)
+                done(.done)
+            }
+        case .archive(let plan):
+            after(time(2, upTo: 300)) { [self] in
+                let round = archive(plan)
+                failing ? done(.done) : finish(job, .done, archive: round)
+            }
         }
     }
 
-    private func finish(_ job: JobID, _ result: PostgresOutcome.Result) {
+    private func finish(_ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil) {
         if current == job { current = nil }
         background.removeAll { $0 == job }
         cancelled.removeAll { $0 == job }
-        report(job, result)
+        report(job, result, archive: archive)
         next()
     }
 
-    private func report(_ job: JobID, _ result: PostgresOutcome.Result) {
+    private func report(_ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil) {
         world.note(machine, "order \(job) ends: \(Describe.result(result))")
-        let outcome = PostgresOutcome(result: result, report: postgres.report())
-        after(.zero) { [self] in tell(job, outcome) }
+        var outcome = PostgresOutcome(result: result, report: postgres.report())
+        outcome.archive = archive
+        after(.zero) { [self, outcome] in tell(job, outcome) }
     }
 
     func after(_ delay: Duration, _ action: @escaping () -> Void) {
@@ -122,7 +133,9 @@ final class OrderLane {
             }
             let log = world.wal.create(timeline: 1)
             postgres.directory = PostgresModel.Directory(
-                systemIdentifier: world.random.next() >> 1, log: log, marker: attempt, checkpointTimeline: 1)
+                systemIdentifier: world.random.next() >> 1, log: log,
+                files: WALFiles(from: world.archive.number(of: log.end)), marker: attempt,
+                checkpointTimeline: 1)
             done(.done)
         }
     }

@@ -7,6 +7,7 @@ final class PostgresModel {
     struct Directory {
         var systemIdentifier: UInt64
         var log: Log
+        var files: WALFiles
         var marker: Term?
         var stoppedCleanly = true
         var checkpointTimeline: Timeline
@@ -144,6 +145,7 @@ final class PostgresModel {
             cutPiece()
             server?.unread = directory?.log
             append(WriteAheadLog.checkpointBytes, write: nil)
+            runArchiver()
         }
         world.writersMayHaveChanged(machine)
         connectUpstream(after: .milliseconds(10))
@@ -251,6 +253,7 @@ final class PostgresModel {
         while skipping.contains(number) { number += 1 }
         let promoted = world.wal.promote(log, to: number)
         directory?.log = promoted
+        directory?.files.ready = world.archive.number(of: log.end)
         directory?.hasStandbySignal = false
         // What somebody promotes by hand is no part of any history: its guard ends it.
         if machine.guardian.epoch != nil { world.observe(.promoted(machine, from: log, to: promoted)) }
@@ -261,6 +264,7 @@ final class PostgresModel {
         }
         server?.phase = .primary
         server?.unread = promoted
+        runArchiver()
         machine.guardian.standbySignalVanished()
         world.note(machine, "Postgres promoted to timeline \(number) at \(log.end)")
         world.writersMayHaveChanged(machine)
@@ -335,6 +339,7 @@ final class PostgresModel {
             report.streamingName = receiver.name
         }
         if server.phase == .primary {
+            report.archives = world.options.archives
             report.standbys = server.senders.sorted { $0.key < $1.key }.map { _, sender in
                 StandbyProgress(
                     name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",

@@ -93,5 +93,20 @@ public struct Simulation: Hashable, Sendable {
         if let complaint = Settled.complaint(in: world) {
             world.fail("I29 liveness", "not for long: \(complaint)")
         }
+        if options.archives { awaitArchive(world) }
     }
+
+    /// I33: all that the primary has now, and so every acknowledged write, can soon be restored.
+    private func awaitArchive(_ world: World) {
+        guard let log = world.machines.first(where: \.postgres.canAcknowledge)?.postgres.directory?.log
+        else { return }
+        for _ in 0..<Simulation.archiveLimitSeconds where world.firstHole(in: log, before: log.end) != nil {
+            world.run(until: world.now + .seconds(1))
+        }
+        guard !world.isExhausted, let hole = world.firstHole(in: log, before: log.end) else { return }
+        world.fail("I33 archive", "segment \(hole) is not archived, and no alarm has said so")
+    }
+
+    /// A round archives few segments, and the archive may have failed for minutes.
+    private static let archiveLimitSeconds = 600
 }

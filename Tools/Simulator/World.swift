@@ -11,6 +11,7 @@ final class World {
     var random: SeededRandom
     var network: Network
     var wal = WriteAheadLog()
+    var archive: Archive
     private(set) var machines: [Machine] = []
     var clients: Clients
     private var checkers: [any Checker]
@@ -50,6 +51,7 @@ final class World {
         self.trace = trace
         random = SeededRandom(seed: seed)
         network = Network(options.weather)
+        archive = Archive(options)
         clients = Clients(options, seed: seed)
         self.checkers = checkers
         audience = Sight.allCases.map { sight in

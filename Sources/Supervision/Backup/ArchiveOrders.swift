@@ -1,10 +1,12 @@
 /// One round of the primary's care for the WAL archive (protocol: Archive).
 public struct ArchivePlan: Hashable, Codable, Sendable {
     /// The archive is known to be complete up to here. Nil when no member knows: then the round begins where
-    /// the local hold on WAL does, and without one at this primary's own WAL.
+    /// the local hold on WAL does, and without one at the oldest segment that is there.
     public var from: LSN?
+    /// The members that may have a segment which this one lacks, because it was cloned or rewound since.
+    public var siblings: [Upstream]
 
-    public init(from: LSN?) { self.from = from }
+    public init(from: LSN?, siblings: [Upstream] = []) { (self.from, self.siblings) = (from, siblings) }
 }
 
 public struct ArchiveOutcome: Hashable, Codable, Sendable {
@@ -15,7 +17,7 @@ public struct ArchiveOutcome: Hashable, Codable, Sendable {
     public var nextAt: LSN
     /// Why WAL that is waiting does not reach the archive.
     public var failure: String?
-    /// WAL of former primaries that this member does not have. It is reported once, and passed over.
+    /// WAL of former primaries that no reachable member has. It is reported once, and passed over.
     public var missing: String?
 
     public init(upTo: LSN, nextAt: LSN) { (self.upTo, self.nextAt) = (upTo, nextAt) }

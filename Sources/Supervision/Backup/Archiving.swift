@@ -63,7 +63,7 @@ extension Rule {
             else { return false }
             return node.archiving.isRoundDue(written: written, at: node.now) && node.mayTry(.archive)
         },
-        action: { .order(.archive(ArchivePlan(from: $0.archivedByAnyWord))) })
+        action: { .order(.archive($0.archivePlan)) })
 }
 
 extension Node {
@@ -78,8 +78,14 @@ extension Node {
         }
     }
 
+    fileprivate var archivePlan: ArchivePlan {
+        let others = document?.members.filter { $0.kind == .data && $0.id != me && isReachable($0.id) } ?? []
+        let siblings = view.joiningUpstream.map { own in others.map { redirecting(own, to: $0) } }
+        return ArchivePlan(from: archivedByAnyWord, siblings: siblings ?? [])
+    }
+
     /// This member's agent may have restarted since the last primary spoke, while others still know.
-    fileprivate var archivedByAnyWord: LSN? {
+    private var archivedByAnyWord: LSN? {
         let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
         return ([archiving.upTo] + others).compactMap(archived(by:)).max()
     }
