@@ -1,0 +1,71 @@
+internal import Platform
+public import Supervision
+
+/// The answer to `matriarch backup list`. Times are seconds since 1970.
+public struct CatalogReport: Hashable, Codable, Sendable {
+    public struct Next: Hashable, Codable, Sendable {
+        public var type: BackupCatalog.Kind
+        public var time: Int64
+    }
+
+    public var repository: String
+    public var backups: [BackupCatalog.Backup]
+    public var spans: [BackupCatalog.Span]
+    public var gaps: [BackupCatalog.Gap]
+    /// Why no restore reaches the present.
+    public var gap: String?
+    public var unfinished: BackupCatalog.Kind?
+    public var next: Next?
+    public var verified: BackupVerification?
+    /// Why the last backup failed.
+    public var failure: String?
+    public var archiveFailure: String?
+    public var overdue: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case repository, backups, spans, gaps, gap, unfinished, next, verified, failure, overdue
+        case archiveFailure = "archive_failure"
+    }
+
+    public init(_ catalog: BackupCatalog, _ status: BackupStatus, archive: ArchiveNews?, at now: Int64) {
+        (repository, verified, failure) = (status.repository, status.verification, status.record?.failure)
+        (backups, spans, gaps) = (catalog.backups, catalog.spans, catalog.gaps)
+        (gap, unfinished, archiveFailure) = (catalog.trouble, catalog.unfinished, archive?.failure)
+        next = status.schedule.next(after: catalog, at: now).map { Next(type: $0.kind, time: $0.time) }
+        overdue = status.schedule.overdue(catalog.record, at: now)
+    }
+
+    /// Writes every key, with null for what is not there.
+    public func encode(to encoder: any Encoder) throws {
+        var keys = encoder.container(keyedBy: CodingKeys.self)
+        try keys.encode(repository, forKey: .repository)
+        try keys.encode(backups, forKey: .backups)
+        try keys.encode(spans, forKey: .spans)
+        try keys.encode(gaps, forKey: .gaps)
+        try keys.encode(gap, forKey: .gap)
+        try keys.encode(unfinished, forKey: .unfinished)
+        try keys.encode(next, forKey: .next)
+        try keys.encode(verified, forKey: .verified)
+        try keys.encode(failure, forKey: .failure)
+        try keys.encode(archiveFailure, forKey: .archiveFailure)
+        try keys.encode(overdue, forKey: .overdue)
+    }
+}
+
+/// How times and sizes of backups are written for people.
+public enum BackupText {
+    /// `2026-12-18 14:00:00`, in UTC.
+    public static func time(_ seconds: Int64) -> String {
+        String(WallClock.iso8601((seconds, 0)).prefix(19)).replacing("T", with: " ")
+    }
+
+    /// `21.9 MB`, in powers of 1024 as Postgres counts.
+    public static func size(_ bytes: UInt64) -> String {
+        let units = ["kB", "MB", "GB", "TB"]
+        guard let power = (1...units.count).last(where: { bytes >> (10 * $0) > 0 }) else {
+            return "\(bytes) B"
+        }
+        let tenths = (bytes >> (10 * power - 10)) * 10 / 1024
+        return "\(tenths / 10).\(tenths % 10) \(units[power - 1])"
+    }
+}

@@ -1,0 +1,268 @@
+import Config
+import Consensus
+import Platform
+import Postgres
+import Supervision
+
+/// Takes backups, one at a time, and keeps the document's record of them, while this member is the open
+/// primary (docs/internals/backup.md).
+final class BackupKeeper {
+    /// An operator's wish for a backup. Whoever waits for it asks with the same ticket until it has ended.
+    struct Ticket: Codable {
+        let id: String
+        let kind: BackupCatalog.Kind
+        /// A backup for it was broken off, so the one that takes that up will do.
+        var isRenewed = false
+
+        private enum CodingKeys: String, CodingKey {
+            case id = "id"
+            case kind = "type"
+            case isRenewed = "renewed"
+        }
+    }
+
+    private struct Attempt {
+        let due: (kind: BackupCatalog.Kind, isRepair: Bool)
+        var tickets: [String]
+        /// Set when pgBackRest has succeeded. The attempt ends with the next reading of the catalog.
+        var label: String?
+    }
+
+    /// All that is forgotten when this member stops being the open primary, or the policy changes.
+    private struct Duty {
+        let policy: BackupPolicy
+        var planner = BackupPlanner()
+        var waiting: [Ticket] = []
+        var attempt: Attempt?
+        var catalog: BackupCatalog?
+        /// When the catalog is read next, in seconds of the boot clock; nil while it is being read.
+        var readAt: Int64? = 0
+        var failedReadings = 0
+        /// Whether former primaries' WAL had been archived when the catalog was read.
+        var wasPastFork = false
+        var backupFailure: String?
+        var readingFailure: String?
+    }
+
+    private static let readingInterval: Int64 = 180
+    private static let mostTickets = 64
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    var request: NodeRequest = { _, _ in }
+
+    private var duty: Duty?
+    /// They outlive a duty until their processes are gone, so that no two run at once.
+    private var backup: BackupJob?
+    private var reading: BackupJob?
+    private var outcomes: [(ticket: String, progress: BackupProgress)] = []
+    private var timer: TimerID?
+    private var isSubmitting = false
+    private var isStopped = false
+
+    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+
+    private var me: MemberID { node.settings.member.id }
+    private static var now: BackupPlanner.Moment { .init(wall: WallClock.now().seconds, steady: seconds) }
+    private static var seconds: Int64 { BootClock.now() / 1_000_000_000 }
+
+    func follow() {
+        var policy = node.document?.backup
+        if policy != nil, isStopped || node.openPrimary != me || node.document?.switchover != nil {
+            policy = nil
+        }
+        guard policy != duty?.policy else { return }
+        if duty?.attempt != nil { Log.notice("the running backup is broken off, and will be taken up again") }
+        backup?.cancel()
+        reading?.cancel()
+        duty = policy.map { Duty(policy: $0) }
+        wake(in: 0)
+    }
+
+    func stop() {
+        isStopped = true
+        follow()
+    }
+
+    /// Somebody has found the repository to differ from the record.
+    func readAgain() {
+        guard duty?.readAt != nil else { return }
+        duty?.readAt = 0
+        wake(in: 0)
+    }
+
+    /// Queues the ticket if it is new.
+    func progress(of ticket: Ticket) -> BackupProgress {
+        if let outcome = outcomes.first(where: { $0.ticket == ticket.id }) { return outcome.progress }
+        guard let duty else { return BackupProgress(.withoutPrimary) }
+        var progress = backup?.progress ?? BackupProgress(.finishing)
+        progress.member = me.name
+        if duty.attempt?.tickets.contains(ticket.id) == true { return progress }
+        if !duty.waiting.contains(where: { $0.id == ticket.id }) {
+            if ticket.isRenewed, duty.attempt?.due.kind == ticket.kind {
+                self.duty?.attempt?.tickets.append(ticket.id)
+                return progress
+            }
+            guard duty.waiting.count < Self.mostTickets else {
+                (progress.stage, progress.failure) = (
+                    .failed, "\(Self.mostTickets) requests are waiting already"
+                )
+                return progress
+            }
+            self.duty?.waiting.append(ticket)
+            wake(in: 0)
+        }
+        (progress.stage, progress.percent) =
+            duty.attempt == nil ? (.starting, 0) : (.queued, progress.percent)
+        progress.label = nil
+        return progress
+    }
+
+    // MARK: Deciding
+
+    private func wake(in seconds: Int64) {
+        if let timer { loop.cancel(timer) }
+        timer =
+            duty == nil
+            ? nil : loop.at(BootClock.now() + seconds * 1_000_000_000) { [weak self] in self?.act() }
+    }
+
+    private func act() {
+        timer = nil
+        guard let document = node.document, duty != nil else { return }
+        let archive = node.status().archive
+        let isPastFork = isPastFork(archive, document)
+        if reading == nil, let at = duty?.readAt,
+            at <= Self.seconds || (isPastFork && duty?.wasPastFork == false)
+        {
+            read(document, archive, isPastFork: isPastFork)
+        }
+        let isRecorded = record(over: document.backupRecord)
+        if backup == nil, duty?.attempt == nil { startBackup(mayPlan: archive != nil) }
+        wake(in: isRecorded && (isPastFork || archive?.failure != nil) ? 5 : 1)
+    }
+
+    private func isPastFork(_ archive: ArchiveNews?, _ document: ClusterDocument) -> Bool {
+        guard let upTo = archive?.upTo, let own = document.activeLineages.first, upTo.timeline == own.timeline
+        else { return false }
+        return upTo.lsn.behind(own.switchLSN ?? .zero) < duty?.catalog?.segmentBytes ?? 1
+    }
+
+    /// Proposes the record if it has changed, and returns whether the document has it already.
+    private func record(over old: BackupRecord?) -> Bool {
+        guard let duty, duty.catalog != nil || duty.readingFailure != nil else { return false }
+        var record = duty.catalog?.record ?? old ?? BackupRecord()
+        // A gap on a former timeline can't be told from WAL that is still on its way.
+        if !duty.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
+        // The document cuts a longer text, and the two would differ for ever.
+        record.failure = (duty.backupFailure ?? duty.readingFailure).map {
+            String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
+        }
+        record.overdue = duty.policy.schedule.overdue(record, at: WallClock.now().seconds)
+        guard record != old, !isSubmitting else { return record == old }
+        isSubmitting = true
+        request(.backup(.found(record, repository: duty.policy.repository.location))) { [weak self] _ in
+            // Whatever the answer, the next look compares with the document again.
+            self?.isSubmitting = false
+        }
+        return false
+    }
+
+    // MARK: Reading the catalog
+
+    private func read(_ document: ClusterDocument, _ archive: ArchiveNews?, isPastFork: Bool) {
+        guard let policy = duty?.policy else { return }
+        let archived = archive?.upTo ?? Position(timeline: document.primary?.timeline ?? 1, lsn: .zero)
+        let cluster = BackupCatalog.Cluster(document, archived: archived)
+        let (instance, began) = (node.configuration.postgresInstance, Self.seconds)
+        duty?.readAt = nil
+        duty?.wasPastFork = isPastFork
+        reading = BackupJob.start("backup-catalog", on: loop) { job throws(BackupError) in
+            try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: "pgbackrest-catalog") {
+                job.isWanted
+            }
+        } then: { [weak self] job, result in
+            self?.reading = nil
+            if job.isWanted { self?.take(result, after: Self.seconds - began) }
+            self?.wake(in: 0)
+        }
+    }
+
+    private func take(_ result: Result<BackupCatalog, BackupError>, after took: Int64) {
+        guard var duty else { return }
+        switch result {
+        case .success(let catalog):
+            (duty.catalog, duty.readingFailure, duty.failedReadings) = (catalog, nil, 0)
+            duty.readAt = Self.seconds + max(Self.readingInterval, 20 * took)
+        case .failure(let error):
+            (duty.catalog, duty.readingFailure) = (nil, error.description)
+            duty.readAt =
+                Self.seconds + min(BackupPlanner.pause(after: duty.failedReadings), Self.readingInterval)
+            duty.failedReadings += 1
+        }
+        if let attempt = duty.attempt, let label = attempt.label {
+            var progress = BackupProgress(.done)
+            (progress.label, progress.percent) = (label, 100)
+            progress.backup = duty.catalog?.backups.first { $0.label == label }
+            conclude(attempt.tickets, progress)
+            duty.attempt = nil
+        }
+        self.duty = duty
+    }
+
+    // MARK: Taking a backup
+
+    private func startBackup(mayPlan: Bool) {
+        guard var duty else { return }
+        var reason = "asked by command"
+        if let kind = duty.waiting.first?.kind {
+            duty.attempt = Attempt(
+                due: (kind, false), tickets: duty.waiting.filter { $0.kind == kind }.map(\.id))
+            duty.waiting.removeAll { $0.kind == kind }
+        } else if mayPlan, duty.readAt != nil, let catalog = duty.catalog,
+            let due = duty.planner.due(catalog, duty.policy.schedule, at: Self.now)
+        {
+            (duty.attempt, reason) = (Attempt(due: (due.kind, due.isRepair), tickets: []), due.reason)
+        }
+        guard let kind = duty.attempt?.due.kind else { return }
+        self.duty = duty
+        Log.notice("a backup begins", [("type", kind.rawValue), ("reason", reason)])
+        let run = BackupRun(duty.policy, node.configuration.postgresInstance)
+        backup = BackupJob.start("backup", on: loop) { job throws(BackupError) in
+            try run.take(kind, isWanted: { job.isWanted }, onProgress: { job.progress = $0 })
+        } then: { [weak self] job, result in
+            self?.backup = nil
+            if job.isWanted { self?.backupEnded(result) }
+            self?.wake(in: 0)
+        }
+    }
+
+    private func backupEnded(_ result: Result<String, BackupError>) {
+        guard var duty, let attempt = duty.attempt else { return }
+        switch result {
+        case .success(let label):
+            duty.planner.succeeded(wasRepair: attempt.due.isRepair, at: Self.now)
+            duty.attempt?.label = label
+            duty.backupFailure = nil
+        case .failure(let error):
+            Log.warning(
+                "the backup failed", [("type", attempt.due.kind.rawValue), ("error", error.description)])
+            duty.planner.failed(attempt.due.kind, at: Self.now)
+            (duty.attempt, duty.backupFailure) = (nil, "the last backup failed: \(error)")
+            var progress = BackupProgress(.failed)
+            progress.failure = error.description
+            conclude(attempt.tickets, progress)
+        }
+        // A reading that began earlier does not know how the backup ended.
+        reading?.cancel()
+        duty.readAt = 0
+        self.duty = duty
+    }
+
+    private func conclude(_ tickets: [String], _ progress: BackupProgress) {
+        var progress = progress
+        progress.member = me.name
+        for ticket in tickets { outcomes.append((ticket, progress)) }
+        outcomes.removeFirst(max(0, outcomes.count - 4 * Self.mostTickets))
+    }
+}
