@@ -6,8 +6,8 @@ extension StatusReport {
     /// The problems of the cluster that need an operator, as one node sees them.
     public var findings: [Finding] {
         let found = clusterFindings + members.flatMap(findings)
-        return found.isEmpty
-            ? [Finding(.ok, "cluster", "all members are healthy, and the primary accepts writes")] : found
+        let well = Finding(.ok, "cluster", "all members are healthy, and the primary accepts writes")
+        return (found.isEmpty ? [well] : found) + backupFindings
     }
 
     private var clusterFindings: [Finding] {

@@ -121,7 +121,7 @@ struct Page {
         let verdict = verdict
         return """
             <section id="verdict" class="\(verdict.tone)"><h1>\(verdict.title)</h1>
-            <p>\(verdict.text)</p>\(paused)</section>
+            <p>\(verdict.text)</p>\(paused)\(backupTroubles)</section>
             """
     }
 
@@ -142,7 +142,7 @@ struct Page {
             <div><dt>Can do without</dt><dd>\(spare(there, of: voters.count))</dd></div>
             <div><dt>Term</dt><dd>\(status.term)</dd></div>
             <div><dt>Timeline</dt><dd>\(status.timeline.map(String.init) ?? "none yet")</dd></div>
-            </dl>
+            \(newestBackup)</dl>
             """
     }
 

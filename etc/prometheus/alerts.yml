@@ -86,6 +86,47 @@ groups:
           summary: "Slot {{ $labels.slot_name }} keeps {{ $value | humanize1024 }}B of WAL, and is inactive"
           description: "Start its consumer, or drop it: select pg_drop_replication_slot('{{ $labels.slot_name }}')."
 
+      # Backups.
+      - alert: MatriarchArchiveFails
+        expr: max by (cluster) (matriarch_archive_failing) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "WAL of cluster {{ $labels.cluster }} does not reach the archive"
+          description: "New writes cannot be restored, and pg_wal grows. `matriarch doctor` has the error."
+
+      - alert: MatriarchArchiveGap
+        expr: max by (cluster) (matriarch_archive_gap) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The WAL archive of cluster {{ $labels.cluster }} has a gap after the newest backup"
+          description: "No restore reaches the present until a new backup is complete: `matriarch backup list`."
+
+      - alert: MatriarchBackupFails
+        expr: max by (cluster) (matriarch_backup_failing) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of cluster {{ $labels.cluster }} fail"
+          description: "`matriarch doctor` has the error. The primary keeps trying."
+
+      - alert: MatriarchBackupOld
+        expr: max by (cluster) (matriarch_backup_overdue) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest backup of cluster {{ $labels.cluster }} is older than its schedule allows"
+          description: "`matriarch backup list`, then `matriarch backup create`."
+
+      - alert: MatriarchRestoreTestFailed
+        expr: max by (cluster) (matriarch_backup_verify_failed) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last restore test of cluster {{ $labels.cluster }} failed"
+          description: "`matriarch backup list` says why. Take a full backup, then run `matriarch backup verify`."
+
       # Worth a look.
       - alert: MatriarchRestless
         expr: sum by (cluster) (increase(matriarch_takeovers_total[1h])) > 3

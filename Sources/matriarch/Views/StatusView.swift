@@ -1,3 +1,4 @@
+import Control
 import Supervision
 
 /// `matriarch status` for people: the cluster in a few lines, then one line per member.
@@ -91,7 +92,12 @@ struct StatusView {
         return screen.paint("PAUSED", .bad) + left + ": no automatic failover"
     }
 
-    private var warnings: [String] { regionWarnings + tooFewVoters }
+    private var warnings: [String] { regionWarnings + tooFewVoters + backups }
+
+    private var backups: [String] {
+        (report.backupSummary.map { screen.hang("Backups \($0)", behind: "") } ?? [])
+            + report.backupTroubles.flatMap { screen.hang($0.text, behind: screen.paint("Backups: ", .bad)) }
+    }
 
     private var regionWarnings: [String] {
         report.wantedRegions.flatMap { region, members in

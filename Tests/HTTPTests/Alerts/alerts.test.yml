@@ -142,3 +142,53 @@ tests:
             exp_annotations:
               summary: "Cluster main has been paused for half a day: there is no automatic failover"
               description: "`matriarch resume`"
+
+  - name: backups
+    interval: 5m
+    input_series:
+      - {series: 'matriarch_archive_failing{cluster="main",node="pg1"}', values: '0x4 1x20'}
+      - {series: 'matriarch_archive_gap{cluster="main",node="pg1"}', values: '0x4 1x20'}
+      - {series: 'matriarch_backup_failing{cluster="main",node="pg1"}', values: '0x4 1x20'}
+      - {series: 'matriarch_backup_overdue{cluster="main",node="pg1"}', values: '0x4 1x20'}
+      - {series: 'matriarch_backup_verify_failed{cluster="main",node="pg1"}', values: '0x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MatriarchArchiveFails}
+      - eval_time: 1h
+        alertname: MatriarchArchiveFails
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: main}
+            exp_annotations:
+              summary: "WAL of cluster main does not reach the archive"
+              description: "New writes cannot be restored, and pg_wal grows. `matriarch doctor` has the error."
+      - {eval_time: 20m, alertname: MatriarchArchiveGap}
+      - eval_time: 1h
+        alertname: MatriarchArchiveGap
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: main}
+            exp_annotations:
+              summary: "The WAL archive of cluster main has a gap after the newest backup"
+              description: "No restore reaches the present until a new backup is complete: `matriarch backup list`."
+      - {eval_time: 20m, alertname: MatriarchBackupFails}
+      - eval_time: 1h
+        alertname: MatriarchBackupFails
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main}
+            exp_annotations:
+              summary: "Backups of cluster main fail"
+              description: "`matriarch doctor` has the error. The primary keeps trying."
+      - {eval_time: 20m, alertname: MatriarchBackupOld}
+      - eval_time: 1h
+        alertname: MatriarchBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main}
+            exp_annotations:
+              summary: "The newest backup of cluster main is older than its schedule allows"
+              description: "`matriarch backup list`, then `matriarch backup create`."
+      - {eval_time: 20m, alertname: MatriarchRestoreTestFailed}
+      - eval_time: 1h
+        alertname: MatriarchRestoreTestFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: main}
+            exp_annotations:
+              summary: "The last restore test of cluster main failed"
+              description: "`matriarch backup list` says why. Take a full backup, then run `matriarch backup verify`."

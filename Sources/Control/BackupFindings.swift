@@ -1,0 +1,47 @@
+internal import Platform
+public import Supervision
+
+extension StatusReport {
+    /// What keeps the cluster from being restored.
+    public var backupTroubles: [Finding] {
+        let (record, test) = (backup?.record, backup?.verification)
+        let troubles: [(Finding.Severity, text: String?, remedy: String)] = [
+            (
+                .alarm, archive?.failure.map { "WAL is not archived: \($0)" },
+                "repair the archive before pg_wal fills the primary's disk; its server log has the details"
+            ),
+            (
+                .alarm, record?.gap,
+                "matriarch backup create, unless `matriarch backup list` shows one running"
+            ),
+            (.warning, record?.failure, "repair what the error names, then: matriarch backup create"),
+            (.warning, record?.overdue, "matriarch backup create"),
+            (
+                .alarm, test?.failure.map { "the restore test on \(test?.member ?? "") failed: \($0)" },
+                "matriarch backup create --type full, then: matriarch backup verify"
+            ),
+        ]
+        return troubles.compactMap { severity, text, remedy in
+            text.map { Finding(severity, "backup", $0, remedy: remedy) }
+        }
+    }
+
+    /// Where backups go and how old the newest is; nil while they are off.
+    public var backupSummary: String? {
+        guard let backup else { return nil }
+        let newest = backup.record?.newest.map {
+            "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
+        }
+        return "go to \(backup.repository); \(newest ?? "there is none yet")"
+    }
+
+    /// For `matriarch doctor`. A cluster without a repository may be backed up by other means.
+    var backupFindings: [Finding] {
+        let troubles = backupTroubles
+        guard troubles.isEmpty, let backupSummary else { return troubles }
+        guard backup?.record?.newest == nil else {
+            return [Finding(.ok, "backup", "backups \(backupSummary)")]
+        }
+        return [Finding(.note, "backup", "backups \(backupSummary)", remedy: "matriarch backup create")]
+    }
+}

@@ -1,0 +1,53 @@
+internal import Supervision
+
+/// Every member has these from the document and the primary's beacon. They are left out while backups, or
+/// archiving, are off.
+extension Metric {
+    static let backups = [
+        Metric("matriarch_backup_configured", .gauge, "1 when the cluster has a backup repository.") {
+            $0.report.status.backup == nil ? 0 : 1
+        },
+        Metric("matriarch_archive_failing", .gauge, "1 while the primary's WAL does not reach the archive.") {
+            $0.report.status.archive.map { $0.failure == nil ? 0 : 1 }
+        },
+        trouble("matriarch_archive_gap", "1 while the archive lacks WAL after the newest backup.") {
+            $0.record?.gap
+        },
+        trouble("matriarch_backup_failing", "1 when the last backup failed, or the repository can't be read.")
+        {
+            $0.record?.failure
+        },
+        trouble("matriarch_backup_overdue", "1 while the newest backup is older than the schedule allows.") {
+            $0.record?.overdue
+        },
+        trouble("matriarch_backup_verify_failed", "1 when the last restore test failed.") {
+            $0.verification?.failure
+        },
+        time("matriarch_backup_last_timestamp_seconds", "When the newest backup that can be restored ended.")
+        {
+            $0.record?.newest?.ended
+        },
+        time("matriarch_backup_last_full_timestamp_seconds", "When the newest full backup ended.") {
+            $0.record?.newestFull?.ended
+        },
+        time("matriarch_backup_restorable_from_timestamp_seconds", "The earliest time that can be restored.")
+        {
+            $0.record?.restorableFrom
+        },
+        time("matriarch_backup_verify_timestamp_seconds", "When the last restore test ended.") {
+            $0.verification?.ended
+        },
+    ]
+
+    private static func trouble(
+        _ name: String, _ help: String, text: @escaping @Sendable (BackupStatus) -> String?
+    ) -> Metric {
+        Metric(name, .gauge, help) { $0.report.status.backup.map { text($0) == nil ? 0 : 1 } }
+    }
+
+    private static func time(
+        _ name: String, _ help: String, seconds: @escaping @Sendable (BackupStatus) -> Int64?
+    ) -> Metric {
+        Metric(name, .gauge, help) { $0.report.status.backup.flatMap(seconds).map(Double.init) }
+    }
+}
