@@ -1,0 +1,146 @@
+import FoundationEssentials
+import Lab
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Backups by schedule and by command", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct BackupScheduleTests {
+        @Test("The first backup comes by itself, a gap brings another, and a switchover breaks none for good")
+        func story() throws {
+            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
+                let primary = try herd.primary()
+                let standby = herd.others(than: primary)[0]
+                for words in [["backup", "create"], ["backup", "list"]] {
+                    let refusal = try standby.command(words)
+                    #expect(refusal.status == 1 && refusal.error.contains("backup configure"))
+                }
+                try herd.configureBackups(["--verify-every", "off"])
+                #expect(try standby.command("backup", "create", "--type", "daily").status == 64)
+                try herd.until("the first backup has begun") { primary.log().contains("a backup begins") }
+                let told = try standby.order("backup", "create", "--type", "incr").output
+                #expect(told.contains("is complete: incr"), "\(told)")
+                #expect(try BackupList(on: standby).backups.map(\.type) == ["full", "incr"])
+                let text = try standby.order("backup", "list").output
+                for part in ["UTC", "Can be restored from", "Next backup: diff"] {
+                    #expect(text.contains(part))
+                }
+
+                try loseSegment(herd, primary, seenFrom: standby)
+                try switchOverAmidBackup(herd, to: standby)
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        private func loseSegment(_ herd: Herd, _ primary: HerdNode, seenFrom standby: HerdNode) throws {
+            let (lost, next) = (try primary.switchWAL(), try primary.switchWAL())
+            try herd.until("both segments are archived") {
+                try !herd.repositoryFiles("\(next)-*.zst").isEmpty
+            }
+            try FileManager.default.removeItem(
+                atPath: try #require(try herd.repositoryFiles("\(lost)-*").first))
+            #expect(try BackupList(on: standby).gap?.contains(lost) == true)
+            try herd.until("the gap is an alarm") { primary.log().contains("event=archive-gap") }
+            try herd.until("a new backup has closed it", within: Arena.patience) {
+                try primary.log().ranges(of: "is complete").count >= 3 && standby.shows("archive_gap", 0)
+            }
+            let list = try BackupList(on: standby)
+            #expect(list.backups.map(\.type) == ["full", "incr", "diff"])
+            #expect(list.spans.count == 2 && list.gap == nil)
+        }
+
+        private func switchOverAmidBackup(_ herd: Herd, to heir: HerdNode) throws {
+            let former = try herd.primary()
+            let (command, process) = try herd.heldBackup(askedOn: former)
+            try former.order("switchover", "--to", heir.name)
+            try herd.until("the former primary's pgBackRest is gone") { !Processes.isAlive(process) }
+            let outcome = try command.outcome(in: herd)
+            #expect(outcome.status == 0 && outcome.output.contains("on \(heir.name)"), "\(outcome)")
+            let list = try BackupList(on: former)
+            #expect(list.backups.last?.type == "full" && list.backups.last?.timeline == 2)
+            #expect(list.spans.map(\.timeline) == [1, 2] && list.gap == nil)
+            for node in herd.nodes { #expect(!node.log().contains("event=backup-fails")) }
+            #expect(!heir.log().contains("event=archive-gap"))
+        }
+    }
+
+    @Suite("Backups under faults", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct BackupScheduleFaultTests {
+        @Test("The next primary takes up the backup of a lost one, and the list needs no primary")
+        func memberLost() throws {
+            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
+                try herd.configureBackups(Herd.noSchedule)
+                let lost = try herd.primary()
+                let others = herd.others(than: lost)
+                try lost.order("backup", "create")
+                // Nobody is left to ask again: the repository alone tells of the backup.
+                let (command, _) = try herd.heldBackup(askedOn: lost)
+                try lost.losePower()
+                _ = try? command.outcome(in: herd)
+                try herd.until(.primary(isNot: lost.name), seenBy: others, within: Arena.patience)
+                try trial.writesGoOn()
+                let heir = try herd.primary()
+                try herd.until("the backup is taken up", within: Arena.patience) {
+                    heir.log().contains("is complete")
+                }
+                let list = try BackupList(on: heir)
+                #expect(list.backups.map(\.timeline) == [1, 2] && list.backups.allSatisfy { $0.restorable })
+                #expect(list.spans.map(\.timeline) == [2] && list.unfinished == nil)
+                #expect(!heir.log().contains("event=archive-gap"))
+                try trial.expectNothingLost()
+
+                try heir.losePower()
+                let last = try #require(others.first { $0.name != heir.name })
+                try herd.until("no primary is left") { try !last.view().writable }
+                #expect(try BackupList(on: last).spans.map(\.timeline) == [2])
+            }
+        }
+
+        @Test("A command on a standby waits through a failover")
+        func failover() throws {
+            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
+                try herd.configureBackups(Herd.noSchedule)
+                let lost = try herd.primary()
+                let asker = herd.others(than: lost)[0]
+                let (command, _) = try herd.heldBackup(askedOn: asker)
+                try lost.losePower()
+                let outcome = try command.outcome(in: herd)
+                #expect(outcome.status == 0 && outcome.output.contains("Waiting for a primary"), "\(outcome)")
+                #expect(try BackupList(on: asker).backups.last?.restorable == true)
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test("A full repository is a clear error and an alarm; writes go on, and backups stay restorable")
+        func repositoryFull() throws {
+            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
+                try herd.configureBackups(Herd.noSchedule)
+                let primary = try herd.primary()
+                let standby = herd.others(than: primary)[0]
+                try standby.order("backup", "create")
+                // The archive keeps its room, or pgBackRest would wait a minute for the backup's first segment.
+                let disk = try SmallDisk(at: herd.repository + "/backup", kilobytes: 32 << 10)
+                defer { try? disk.remove() }
+                try disk.fill()
+                let refusal = try standby.command("backup", "create", within: Arena.patience)
+                #expect(refusal.status == 1 && refusal.error.contains("No space left"), "\(refusal)")
+                try herd.until("every member shows it") { try standby.shows("backup_failing", 1) }
+                #expect(primary.log().contains("event=backup-fails"))
+                for word in ["status", "doctor"] {
+                    #expect(try standby.command(word).output.contains("No space"))
+                }
+                try trial.writesGoOn()
+                #expect(try BackupList(on: standby).backups.map(\.restorable) == [true])
+
+                try disk.makeRoom()
+                try herd.until("the backup is taken again by itself", within: Arena.patience) {
+                    try standby.shows("backup_failing", 0)
+                }
+                #expect(try BackupList(on: standby).backups.map(\.restorable) == [true, true])
+                try trial.expectNothingLost()
+            }
+        }
+    }
+}
