@@ -120,7 +120,7 @@ extension RealPostgres {
                 let primary = try herd.primary()
                 let standby = herd.others(than: primary)[0]
                 try standby.order("backup", "create")
-                // The archive keeps its room, or pgBackRest would wait a minute for the backup's first segment.
+                // The archive keeps its room, or pgBackRest would wait a minute for a segment.
                 let disk = try SmallDisk(at: herd.repository + "/backup", kilobytes: 32 << 10)
                 defer { try? disk.remove() }
                 try disk.fill()

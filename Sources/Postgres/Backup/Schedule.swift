@@ -45,7 +45,7 @@ extension BackupSchedule {
     }
 }
 
-/// Decides which backup a primary takes by itself. It remembers only its attempts; all else is in the catalog.
+/// Decides which backup a primary takes by itself. It remembers only its attempts.
 public struct BackupPlanner: Sendable {
     public struct Due: Hashable, Sendable {
         public var kind: BackupCatalog.Kind

@@ -85,7 +85,7 @@ final class BackupHandler {
             BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind), for: call, heardAt: BootClock.now())
     }
 
-    /// Sends the client the progress until the backup has ended. A new primary takes the ticket as a new wish.
+    /// Sends the client the progress until the backup has ended. A new primary queues the ticket anew.
     private func watch(_ ticket: BackupKeeper.Ticket, for call: ControlCall, heardAt: Int64) {
         guard node.document?.backup != nil else { return call.fail(.refused, Self.notConfigured) }
         guard let question = try? ControlCall.json(ticket) else {
@@ -104,8 +104,8 @@ final class BackupHandler {
                 guard BootClock.now() - heardAt < Self.patience else {
                     return call.fail(
                         .tryAgain,
-                        "no primary has been open for a minute: see `matriarch status`. The next one takes up "
-                            + "a backup that had begun")
+                        "no primary has been open for a minute: see `matriarch status`. The next one takes "
+                            + "up a backup that had begun")
                 }
             case .queued, .starting: heardAt = BootClock.now()
             case .copying, .finishing: (ticket.isRenewed, heardAt) = (true, BootClock.now())
