@@ -121,7 +121,11 @@ public struct PgBackRest: Sendable {
 
     /// The options keep the operator's timeouts from ending the session of a backup.
     private var environment: [String: String] {
-        ["LC_ALL": "C", "PATH": "/usr/bin:/bin", "PGOPTIONS": instance.localParameters["options"] ?? ""]
+        [
+            "LC_ALL": "C", "PATH": "/usr/bin:/bin", "PGOPTIONS": instance.localParameters["options"] ?? "",
+            // Labels of backups are in local time, and must grow from member to member and all year.
+            "TZ": "UTC",
+        ]
     }
 
     /// Runs a command to its end, and kills it when this thread ends.

@@ -30,12 +30,14 @@ struct Drain {
         }
     }
 
+    /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
     private func clientsLeft(sendingAway: Bool, until end: Int64) throws(PostgresError) -> Int {
         let answer = try context.statusQuery.connected(until: end).query(
             """
             select count(*),
                 count(case when $1::boolean and state = 'idle' then pg_terminate_backend(pid) end)
             from pg_stat_activity where backend_type = 'client backend' and application_name <> $2
+                and application_name not like 'pgBackRest [%'
             """, [sendingAway ? "t" : "f", PostgresInstance.applicationName], until: end)
         return answer.value.flatMap { Int($0) } ?? 0
     }
