@@ -318,6 +318,11 @@ public enum CommandTable {
                 for the first time. Postgres must be stopped. DIRECTORY is moved to where data_directory is:
                 nothing is copied, and nothing in the databases is changed but for the roles that matriarchd
                 needs.
+
+                DIRECTORY may also be a crash-consistent copy of any member's data, such as a snapshot of its
+                volume. Its WAL is replayed, and it gets a new system identifier. It loses all that leads to
+                its origin: archive settings, replication slots and the state directory. Logical
+                subscriptions are disabled. The new cluster needs a secret and peers of its own.
                 """,
             operand: CommandOperand("DIRECTORY"), flags: [], isReadOnly: false, place: .program,
             exits: [.done, .refused, .notPermitted]),

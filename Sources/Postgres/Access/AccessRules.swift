@@ -7,10 +7,10 @@ struct AccessRules {
     /// The operator's maps must not add to these.
     static let ownMaps = [map, "members"]
 
-    private static let heading = "# Written by matriarchd; changes are lost."
+    static let heading = "# Written by matriarchd; changes are lost."
     private static let aliasHeading =
         "# The cluster's rules for clients of the proxy, by the alias of their address."
-    private static let rulesHeading = "# The cluster's rules. What no line allows is refused."
+    static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
     /// The proxy looks at the file of classes for each client. In this time it has connected for those that

@@ -161,6 +161,7 @@ struct ManagedSettings {
     /// - Returns: whether anything changed.
     func write(_ configuration: ManagedConfiguration, _ level: CommitLevel = .on) throws -> Bool {
         var text = "# Written by matriarchd; changes are lost.\n"
+        text += CopyOrigin.secretLine(configuration, instance)
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         for (key, value) in try values(configuration, level) { text += "\(key) = '\(value)'\n" }
         text += try ArchiveSettings.prepare(configuration, instance)

@@ -29,7 +29,8 @@ public struct Adoption {
         return notes + ["\(old.dataDirectory) is ready for adoption as \(instance.adoptedDirectory)"]
     }
 
-    private func check() throws {
+    /// Checks what does not depend on how Postgres stopped.
+    func checkPlace() throws {
         try DataDirectory.check(old)
         for other in [instance.dataDirectory, instance.adoptedDirectory] where other != old.dataDirectory {
             var there = instance
@@ -42,6 +43,10 @@ public struct Adoption {
             throw PostgresError.refused(
                 doing, "Postgres runs in it (process \(running.entry.pid)): stop it first")
         }
+    }
+
+    private func check() throws {
+        try checkPlace()
         switch try ControlData.read(old).state {
         case .shutDown: break
         case .shutDownInRecovery, .inRecovery:
@@ -110,7 +115,7 @@ public struct Adoption {
     }
 
     /// Lines that begin with one of the keys become comments.
-    private static func text(of files: [String], without keys: Set<String>) throws(SystemError) -> [UInt8] {
+    static func text(of files: [String], without keys: Set<String>) throws(SystemError) -> [UInt8] {
         var text: [UInt8] = []
         for file in files {
             var bytes = try Files.readAll(file, limit: mostBytes)

@@ -26,6 +26,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var replicationTLS: ReplicationTLS?
     /// The value of `pgbackrest_program`; nil has the program searched for.
     public var backupProgram: String?
+    /// Tells the cluster secret with which the agent started from any other (`CopyOrigin.mark`).
+    public var secretMark: String?
 
     public init(
         dataDirectory: String, binDirectory: String, runtimeDirectory: String, socketDirectory: String,

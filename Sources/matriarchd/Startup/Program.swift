@@ -2,7 +2,6 @@ import Config
 import Control
 import Glibc
 import Platform
-import Postgres
 
 /// Runs what the command line of `matriarchd` asks for, and returns the exit code.
 enum Program {
@@ -45,8 +44,7 @@ enum Program {
         case .refused(let errors): return refuse(errors)
         case .ok(let configuration, _):
             do {
-                try configuration.checkAdoption()
-                let notes = try Adoption(of: directory, by: configuration.postgresInstance).run()
+                let notes = try NodeAdoption(configuration: configuration, directory: directory).run()
                 return say(
                     (notes + ["now start matriarchd: it bootstraps the cluster from this data"]).joined(
                         separator: "\n")

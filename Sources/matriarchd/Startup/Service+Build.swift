@@ -16,7 +16,7 @@ extension Service {
         var settings = try configuration.nodeSettings()
         let loaded = try directory.load(member: settings.member.id)
         for notice in loaded.notices { Log.warning(notice) }
-        let instance = configuration.postgresInstance
+        var instance = configuration.postgresInstance
         // A witness runs no Postgres and needs none.
         if configuration.nodeKind == .data {
             try checkPostgres(instance, &settings, isMember: loaded.durable.hard.committed != nil)
@@ -24,6 +24,7 @@ extension Service {
         let proof = try configuration.loadProof(
             instance: loaded.durable.instance,
             rotated: loaded.durable.hard.committed?.document.security?.secret)
+        instance.secretMark = proof.secret.map { CopyOrigin.mark(ofSecret: $0.hexadecimal) }
         settings.member.keyFingerprint = proof.certificate?.keyFingerprint
         let nonce = SecureRandom.seed()
         let node = Node(

@@ -27,18 +27,23 @@ extension Configuration {
 
     /// Checks that this node bootstraps alone, so that no election decides whose data the cluster starts
     /// with.
-    func checkAdoption() throws(StartError) {
+    func checkBootstrapsAlone() throws(StartError) {
         guard bootstrapExpect == 1 else {
             throw StartError(
                 "a cluster with existing data is bootstrapped by one node, and the others join it: "
                     + "set bootstrap_expect = 1 here, and leave it out on the others")
         }
+        guard nodeKind == .data else { throw StartError("node_kind is witness: it holds no data") }
+    }
+
+    /// Also checks that this node has never run.
+    func checkAdoption() throws(StartError) {
+        try checkBootstrapsAlone()
         if let state = stateFile {
             throw StartError(
                 "\(state) is there: matriarchd has run here. If this node is in no cluster, move state.a and "
                     + "state.b away")
         }
-        guard nodeKind == .data else { throw StartError("node_kind is witness: it holds no data") }
     }
 
     /// Checks that a node that has never run may bootstrap. Afterwards the cluster's document counts.
