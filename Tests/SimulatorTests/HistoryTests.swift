@@ -117,6 +117,11 @@ private struct Replay {
         "upgrade": { herd, _, _ in herd.everybody.forEach(herd.restartAgent) },
         "restart-agents": { herd, _, drawn in drawn.forEach(herd.restartAgent) },
         "restart-postgres": { herd, victim, _ in herd.ask(.restartPostgres(victim), of: victim) },
+        "archive-outage": { _, _, _ in },
+        "archive-outage-and-loss": { herd, victim, _ in
+            herd.replace(victim)
+            herd.crash(victim)
+        },
         "inside-postgres": { _, _, _ in },
         "pause": { herd, victim, _ in herd.ask(.pause(milliseconds: nil, until: nil), of: victim) },
         "remove-member": { herd, victim, _ in herd.ask(.removeMember(victim), of: herd.primary ?? victim) },

@@ -11,6 +11,8 @@ public final class Nemesis {
         public var only: Set<String> = []
         /// Only loads of these names; all when empty.
         public var loads: Set<String> = []
+        /// Whether the cluster has backups, and is restored in the end.
+        public var archives = false
         /// Where the history goes.
         public var history = ""
 
@@ -43,11 +45,12 @@ public final class Nemesis {
         self.options = options
         history = try History(at: options.history)
         plan = SeededRandom(seed: options.seed)
-        let scene = try Scene(nodes: options.nodes)
+        let scene = try Scene(nodes: options.nodes, archives: options.archives)
         self.scene = scene
         strikes = Strike.all.filter { strike in
             (options.only.isEmpty || options.only.contains(strike.name))
                 && strike.leastNodes <= options.nodes && (scene.hasDisks || !strike.needsDisks)
+                && (options.archives || !strike.needsArchive)
         }
         if strikes.isEmpty { throw LabError("none of \(options.only.sorted()) can be done here") }
         loads = Self.allLoads().filter { options.loads.isEmpty || options.loads.contains($0.name) }
@@ -104,6 +107,7 @@ public final class Nemesis {
         let session = try Session(try herd.primary().entrance, within: .seconds(10))
         for load in loads { try load.prepare(session) }
         try session.run("create table \(SingleWriterWatch.table) (node text not null)")
+        try scene.archive?.begin()
         try clients.start(&plan)
         try scene.watch.start()
         try everybodyIsServed(since: 0)
@@ -228,6 +232,10 @@ public final class Nemesis {
             let unknown = own.count { $0.outcome == .unknown }
             say("\(load.name): \(done) done, \(own.count - done - unknown) refused, \(unknown) unknown")
         }
+        complaints +=
+            try scene.archive?.judgeRestore { session in
+                try loads.flatMap { try $0.judge(deeds[Substring($0.name)] ?? [], session) }
+            } ?? []
         if scene.watch.reigns.isEmpty { complaints.append("the watch for two writers has never written") }
         let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(herd))
         growth.lines.forEach { say($0) }

@@ -8,6 +8,8 @@ final class Scene {
     static let limit: Duration = .seconds(120)
     let herd: Herd
     let watch: SingleWriterWatch
+    /// Nil in a run without backups.
+    let archive: Archive?
     /// For the strike at hand.
     var random = SeededRandom(seed: 0)
     /// Whom it has drawn, the victim first.
@@ -20,12 +22,13 @@ final class Scene {
     /// Whose memory is gone since all were whole: of a second one only people could know what went with it.
     private var forgetful: String?
 
-    init(nodes: Int) throws {
+    init(nodes: Int, archives: Bool = false) throws {
         let settings = ["lease_duration": "2s"]
         var options = Herd.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
         // Mischief is done to the database postgres.
         options.database = "app"
         herd = try Herd(options)
+        archive = archives ? Archive(herd: herd) : nil
         disks = try HangingDisk.isPossible ? Scene.makeDisks(herd) : [:]
         watch = SingleWriterWatch(at: herd.databaseDoors, isLocal: true)
         // So that this cable can be made long while it is in use.
@@ -145,9 +148,10 @@ final class Scene {
         return view
     }
 
-    /// Cables, disks, stopped and dead programs, a pause.
+    /// Cables, disks, the repository, stopped and dead programs, a pause.
     func mend() throws {
         try herd.network?.stretchCable(to: .zero)
+        try archive?.mend()
         for node in herd.nodes {
             letDiskGoOn(of: node)
             if fullDisks.remove(node.name) != nil { try disks[node.name]?.makeRoom() }

@@ -10,12 +10,13 @@ struct Strike: Sendable {
     var least: Duration = .seconds(0)
     var leastNodes = 3
     var needsDisks = false
+    var needsArchive = false
     /// Whether the victim's postmaster dies of it while its backends still answer clients.
     var killsPostmaster = false
     /// - Returns: what was done, in words.
     let act: @Sendable (Scene) throws -> String
 
-    static let all = cables + deaths + halts + machines + disks + orders + [inside]
+    static let all = cables + deaths + halts + machines + disks + orders + [inside] + Archive.strikes
 
     private static let cables = [
         Strike(name: "isolate") { scene in

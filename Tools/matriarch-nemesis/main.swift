@@ -4,7 +4,7 @@ import Nemesis
 
 let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
-                             [--history FILE]
+                             [--history FILE] [--archive]
            matriarch-nemesis soak [--minutes N]
 
     Makes a herd on this machine, breaks it in ever new ways while clients write, and tells whether anything
@@ -16,6 +16,7 @@ let usage = """
       --only     of: \(Nemesis.strikeNames.joined(separator: ", "))
       --loads    of: \(Nemesis.loadNames.joined(separator: ", "))
       --history  a new file for all that clients did, a JSON object on each line
+      --archive  archives WAL with pgBackRest, and in the end restores and looks for every write there too
 
     soak runs pgbench with a failover each minute, and tells whether programs or their files grow.
 
@@ -36,6 +37,10 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
             exit(0)
         }
         if isSoak, name != "--minutes" { fail("soak takes no \(name); see --help", 64) }
+        if name == "--archive" {
+            options.archives = true
+            continue
+        }
         guard let value = rest.popFirst() else { fail("\(name) needs a value; see --help", 64) }
         let isTaken: Bool
         switch name {
