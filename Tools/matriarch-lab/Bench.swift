@@ -20,13 +20,14 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls
+        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls, backups
     }
 
     private var runs = 3
     private var idle: Duration = .seconds(60)
     private var leases = ["5s", "1s"]
     private var copies = CopyBench()
+    private var backups = BackupBench()
     private var commits = CommitBench()
     /// Only those faults that have it in their name.
     private var wanted = ""
@@ -55,16 +56,19 @@ struct Bench {
             case ("--idle", let seconds?): idle = .seconds(seconds)
             case ("--divergence", let megabytes?): copies.divergence = megabytes
             case ("--database", let megabytes?): copies.database = megabytes
+            case ("--backup", let megabytes?): backups.megabytes = megabytes
             default: throw LabError("bench \(Bench.usage), not '\(word)'")
             }
         }
         copies.runs = runs
         commits.runs = runs
+        backups.runs = runs
         proxy.runs = runs
     }
 
     private static let usage =
-        "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --divergence MB, --database MB, and "
+        "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --divergence MB, --database MB, "
+        + "--backup MB, and "
         + Part.allCases.map { "--only-\($0)" }.joined(separator: ", ")
 
     func run() throws {
@@ -85,8 +89,28 @@ struct Bench {
             case .tls:
                 try commits.measureTLS()
                 try copies.measureTLS()
+            case .backups where try !Machine().canBackUp:
+                say("\nBackups are left out: they need a pgBackRest that knows this version of Postgres.")
+            case .backups:
+                try backups.measure()
+                try measureArchiving()
             }
         }
+    }
+
+    private func measureArchiving() throws {
+        let lease = leases[0]
+        say("\nTime without an acknowledged write, with and without a backup repository (lease \(lease)):")
+        let faults = faults.filter { ["machine lost", "switchover"].contains($0.name) }
+        let without = try measureHerd(lease: lease, faults)
+        let with = try measureHerd(lease: lease, faults, archives: true)
+        var table = Table(["fault", "archiving", "not archiving", "ratio"])
+        for fault in faults {
+            guard let with = with[fault.name], let without = without[fault.name] else { continue }
+            let ratio = with.median.seconds / without.median.seconds
+            table.add([fault.name, "\(with)", "\(without)", ratio.rounded(toPlaces: 2)])
+        }
+        say(table.text)
     }
 
     private func runFaults() throws {
@@ -171,7 +195,9 @@ struct Bench {
 
     // MARK: Measuring
 
-    private func measureHerd(lease: String, _ faults: [Fault]) throws -> [String: Series] {
+    private func measureHerd(lease: String, _ faults: [Fault], archives: Bool = false) throws -> [String:
+        Series]
+    {
         if faults.isEmpty { return [:] }
         let needsDisks = faults.contains(where: \.needsDisks)
         let herd = try Herd(Herd.Options(settings: ["lease_duration": lease], volumes: needsDisks))
@@ -180,6 +206,10 @@ struct Bench {
         try herd.start()
         try herd.until(herd.isWhole, within: Bench.patience)
         try Writer.prepare(try herd.primary().entrance)
+        if archives {
+            try herd.configureBackups(Herd.noSchedule)
+            try herd.primary().demand(["backup", "create"], within: Bench.patience)
+        }
         var found: [String: Series] = [:]
         for fault in faults where !fault.needsCables || herd.network != nil {
             for _ in 0..<runs {

@@ -33,6 +33,7 @@ final class Demo {
         try switchBySignal(herd, writer)
         writer.stop()
         try balance(herd, writer, lost, killed)
+        try dropAndRestore(herd)
         try finish(herd)
     }
 
@@ -164,7 +165,9 @@ final class Demo {
         "Writes were away for \(writer.longestGap(since: start).length.forPeople)."
     }
 
-    func show(_ herd: Herd, _ words: String...) throws {
+    func show(_ herd: Herd, _ words: String...) throws { try show(herd, words) }
+
+    func show(_ herd: Herd, _ words: [String]) throws {
         tell("$ matriarch \(words.joined(separator: " "))")
         for line in try lines(herd, words) { tell("    \(line)") }
     }
@@ -179,11 +182,7 @@ final class Demo {
         guard let node = herd.nodes.first(where: { $0.agentPID != nil }) else {
             throw LabError("no agent is running")
         }
-        let outcome = try node.command(words)
-        if outcome.status != 0 {
-            throw LabError("matriarch \(words.joined(separator: " ")): \(outcome.status): \(outcome.error)")
-        }
-        return outcome.output.split(whereSeparator: \.isNewline)
+        return try node.demand(words, within: Demo.patience).split(whereSeparator: \.isNewline)
     }
 
     func chapter(_ title: String) { say("\n== \(title)") }
