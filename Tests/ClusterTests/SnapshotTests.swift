@@ -13,9 +13,8 @@ extension RealPostgres {
             let story = try SnapshotStory(nodes: 2)
             defer { story.end() }
             try story.furnish()
-            let (first, second) = (try story.newHerd(spares: 0), try story.newHerd(spares: 1))
+            let first = try story.newHerd(spares: 0)
             let ofPrimary = try story.copy(story.primary, to: first.nodes[0], withState: false)
-            let ofStandby = try story.copy(story.standby, to: second.nodes[0], withState: true)
             try story.origin.until(story.origin.isWhole, within: Arena.patience)
             let before = try story.origin.primary().view()
 
@@ -28,6 +27,8 @@ extension RealPostgres {
             try first.nodes[0].order("access", "set", first.nodes[0].dataDirectory + "/origin_hba.conf")
             #expect(try first.nodes[0].order("access", "show").output.contains("clerk"))
 
+            let second = try story.newHerd(spares: 1)
+            let ofStandby = try story.copy(story.standby, to: second.nodes[0], withState: true)
             let again = try second.nodes[0].order("adopt", ofStandby.directory).output
             #expect(again.contains("is set aside in \(second.nodes[0].stateDirectory)/origin-"), "\(again)")
             try story.begin(second, with: ofStandby)
