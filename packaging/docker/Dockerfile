@@ -2,7 +2,7 @@
 FROM debian:bookworm-slim
 COPY matriarch_*.deb /tmp/
 RUN apt-get update && \
-    apt-get install -y --no-install-recommends tini postgresql-15 /tmp/matriarch_*.deb && \
+    apt-get install -y --no-install-recommends tini ca-certificates pgbackrest postgresql-15 /tmp/matriarch_*.deb && \
     rm -rf /tmp/matriarch_*.deb /var/lib/apt/lists/* && \
     mkdir -p /etc/matriarch/conf.d /run/matriarch/conf.d && \
     printf "include_dir = '%s'\n" /run/matriarch/conf.d conf.d >> /etc/matriarch/matriarch.conf

@@ -1,8 +1,8 @@
 public import Supervision
 
 extension PgBackRest {
-    /// A command that only looks at the repository gives up on a silent server after 10 s.
-    static let impatience = "--io-timeout=10"
+    /// A command that only looks at the repository gives up on a silent server after 5 s.
+    static let impatience = "--io-timeout=5"
     static let briefLimit = Duration.seconds(30)
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
@@ -44,7 +44,7 @@ extension PgBackRest {
 extension BackupError {
     /// The error with its likely cause in front, in the words of the flags.
     public func explained(for repository: BackupRepository) -> BackupError {
-        if status == 95 || (status == 29 && description.contains("Salted__")) {
+        if description.contains("was the repo encrypted?") || description.contains("Salted__") {
             let cause =
                 !repository.isEncrypted
                 ? "is encrypted: give its passphrase with --passphrase-file"
@@ -53,10 +53,14 @@ extension BackupError {
                     : "has another passphrase, and a repository's passphrase can't be changed"
             return BackupError("\(repository.location) \(cause)", status: status)
         }
+        let unreachable = "\(repository[BackupRepository.Name.endpoint] ?? "the directory") can't be reached"
         let causes = [
             ("InvalidAccessKeyId", "the S3 server does not know the key id"),
             ("SignatureDoesNotMatch", "the S3 server rejects the secret key"),
-            ("AccessDenied", "the S3 keys are wrong, or give no right to list, read, write and delete there"),
+            (
+                "failed with 403",
+                "the S3 keys are wrong, or give no right to list, read, write and delete there"
+            ),
             ("NoSuchBucket", "the bucket does not exist: create it first"),
             ("AuthorizationHeaderMalformed", "the bucket may be in another region: see --s3-region"),
             ("unable to verify certificate", "the S3 server's certificate is not trusted: see --s3-ca-file"),
@@ -64,10 +68,10 @@ extension BackupError {
                 "unable to find hostname",
                 "the S3 server's certificate has no DNS name that fits --s3-endpoint"
             ),
-            ("unable to connect to '", "the S3 server can't be reached"),
-            ("timeout connecting to", "the S3 server can't be reached"),
+            ("unable to connect to '", unreachable),
+            ("timeout connecting to", unreachable),
             ("unable to get address", "the S3 server's name is unknown: see --s3-endpoint, --s3-uri-style"),
-            ("did not end in time", "the repository does not answer"),
+            ("did not end in time", unreachable),
             ("No space left on device", "the disk is full"),
             ("Read-only file system", "the file system is read-only"),
             ("Permission denied", "the agent's user must own the directory, with one uid on all members"),

@@ -123,8 +123,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let archiver = try RunningArchiver(session, until: deadline)
         var outcome = Outcome()
         outcome.needsRestart = !archiver.isOn
-        let ours = PgBackRest(instance, stanza: repository.stanza).archiveCommand
-        if archiver.isOn, !["", ArchiveSettings.idleCommand, ours].contains(archiver.command) {
+        let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").settingsFile)
+        if archiver.isOn, !isOurs, !["", ArchiveSettings.idleCommand].contains(archiver.command) {
             outcome.ownArchiver = "archive_command"
         }
         if archiver.isOn, !archiver.library.isEmpty { outcome.ownArchiver = "archive_library" }
