@@ -139,10 +139,12 @@ public struct PgBackRest: Sendable {
         _ arguments: [String], within limit: Duration?, isWanted: () -> Bool = { true },
         onLine: ((String) -> Void)? = nil
     ) throws(BackupError) -> String {
+        // `version` refuses all options.
+        let words = arguments == ["version"] ? arguments : commonArguments + arguments
         let child: ChildProcess
         do {
             child = try ChildProcess.spawn(
-                executable: program, arguments: commonArguments + arguments,
+                executable: program, arguments: words,
                 environment: environment, workingDirectory: "/",
                 standardOutput: .capture(limit: onLine == nil ? Self.mostOutput : 1 << 16),
                 standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)

@@ -108,19 +108,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         try bench.checkVersion()
         try RepositoryDirectory(repository)?.checkPlace(on: instance)
         let deadline = Deadline.after(.seconds(10))
-        let session = try instance.openSession(until: deadline)
-        let overriding = try session.query(
-            """
-            select name from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
-            and lower(name) in ('archive_mode', 'archive_command', 'archive_library')
-            and (lower(name), setting) not in (('archive_mode', 'on'), ('archive_library', ''))
-            """, until: deadline)
-        if let name = overriding.value {
-            throw BackupError(
-                "`alter system` overrides \(name); run there: alter system reset \(name); "
-                    + "select pg_reload_conf()")
-        }
-        let archiver = try RunningArchiver(session, until: deadline)
+        let archiver = try RunningArchiver(try instance.openSession(until: deadline), until: deadline)
         var outcome = Outcome()
         outcome.needsRestart = !archiver.isOn
         let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").settingsFile)
