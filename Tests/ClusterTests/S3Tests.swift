@@ -11,6 +11,7 @@ extension RealPostgres {
         @Test("An encrypted backup goes to S3 and comes back, the keys are replaced, and no secret shows")
         func encrypted() throws {
             let herd = try Arena.makeHerd(placement: .loopback, lease: Arena.longLease)
+            let calls = try recordCalls(herd)
             let stage = try RepositoryStage(herd)
             let server = try S3Server(beside: herd)
             let phrase = ["--passphrase-file", try stage.file("phrase", Self.passphrase + "\n")]
@@ -18,7 +19,16 @@ extension RealPostgres {
             told.append(try stage.configure(try stage.flags(for: server) + phrase + Herd.noSchedule))
             try stage.writeSegment()
             let primary = try herd.primary()
+            // In place of the unit's -900, which a container may not set.
+            let score = "/proc/\(try #require(primary.agentPID))/oom_score_adj"
+            try Tool.run(herd.machine.asPostgres + ["sh", "-c", "echo 500 > \(score)"])
             told.append(try primary.order("backup", "create", within: .seconds(240)).output)
+            let recorded = try Files.readText(calls).split(separator: "\n")
+            let backup = try #require(recorded.last { $0.contains("--type=full") })
+            #expect(backup.contains("nice=10 oom=0 "), "\(backup)")
+            #expect(recorded.contains { $0.contains("archive-push pg_wal/") })
+            #expect(
+                !recorded.contains { $0.contains(Processes.marker) }, "the agent's environment got through")
 
             let wrong = try stage.file("keys", "\(S3Server.spareKey)\n\(S3Server.secret)\n")
             told.append(try stage.refused(["--s3-key-file", wrong], "S3", primary.name))
@@ -35,9 +45,9 @@ extension RealPostgres {
                 }
             }
             try stage.untilArchived(try stage.writeSegment())
-            //RESTORE
+            try restoreCopy(stage, on: herd.others(than: primary)[0])
 
-            told += try stage.everythingTold()
+            told += try stage.everythingTold() + [Files.readText(calls)]
             let secrets = [
                 Self.passphrase, S3Server.key, S3Server.secret, S3Server.spareKey, S3Server.spareSecret,
             ]
@@ -46,13 +56,41 @@ extension RealPostgres {
             try herd.destroy()
         }
 
+        private func restoreCopy(_ stage: RepositoryStage, on node: HerdNode) throws {
+            let copy = stage.herd.directory + "/shared/copy"
+            try node.order(
+                "restore", "--latest", "--directory", copy, "--port", "5499", within: .seconds(240))
+            let door = Door(node: "copy", address: "127.0.0.1", port: 5499, password: node.database.password)
+            #expect(try Session(door, within: .seconds(30)).value("select count(*) from kept") == "2")
+            try Tool.run(stage.herd.machine.asPostgres + [node.postgresBin + "/pg_ctl", "-D", copy, "stop"])
+        }
+
+        /// Has each call of pgBackRest add its arguments, priorities and environment to a file, and returns that.
+        private func recordCalls(_ herd: Herd) throws -> String {
+            let (program, calls) = (herd.directory + "/shared/pgbackrest", herd.directory + "/shared/calls")
+            let script = """
+                #!/bin/sh
+                \(herd.machine.pgBackRest) "$@"
+                status=$?
+                echo "$* nice=$(nice) oom=$(cat /proc/$$/oom_score_adj) $(env | tr '\\n' ' ')" >> \(calls)
+                exit $status
+
+                """
+            try herd.machine.write(script, to: program, mode: 0o755)
+            for node in herd.nodes { try node.configure(["pgbackrest_program": program]) }
+            return calls
+        }
+
         private func refusals(_ stage: RepositoryStage, _ server: S3Server) throws -> [String] {
             let good = try stage.flags(for: server)
             let with = { (flag: String, value: String) in
                 zip([""] + good, good).map { before, word in before == flag ? value : word }
             }
             let temporary = "aws_access_key_id=a\naws_secret_access_key=b\naws_session_token=c\n"
-            let keys = [("\(S3Server.key)\n", "both needed"), (temporary, "expire"), ("no\nbody\n", "S3")]
+            let keys = [
+                ("\(S3Server.key)\n", "both needed"), (temporary, "expire"),
+                ("UNKNOWN\nunknown-secret\n", "S3"),
+            ]
             return try keys.map { try stage.refused(with("--s3-key-file", try stage.file("bad", $0)), $1) }
                 + [
                     stage.refused(with("--repository", "s3://missing/herd"), "bucket does not exist"),
