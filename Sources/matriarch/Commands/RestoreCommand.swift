@@ -1,9 +1,271 @@
 import Config
 import Control
+import FoundationEssentials
+import Glibc
+import Platform
+import Postgres
+import Supervision
 
+/// `matriarch restore`. It works in its own process, and asks the agent only for the source.
 struct RestoreCommand {
+    /// What `--json` prints.
+    private struct Receipt: Encodable {
+        let backup: String
+        let bytes: UInt64
+        let target: String
+        let timeline: Timeline
+        let directory: String
+        let port: UInt16?
+        let assumedZone: String?
+        let isDryRun: Bool
+        var lastTransaction: String?
+        var lines: [String] = []
+
+        private enum CodingKeys: String, CodingKey {
+            case backup, bytes, target, timeline, directory, port, lines
+            case assumedZone = "assumed_zone"
+            case isDryRun = "dry_run"
+            case lastTransaction = "last_transaction"
+        }
+    }
+
+    private struct Refusal: Error {
+        let code: ExitCode
+        let reason: String
+    }
+
     let conversation: Conversation
     let configuration: Configuration
 
-    func run() -> ExitCode { .refused }
+    func run() -> ExitCode {
+        do {
+            try restore(try RestoreRequest(conversation.invocation))
+            return .done
+        } catch {
+            let refusal = error as? Refusal
+            Transcript.complain("matriarch: \(refusal?.reason ?? "\(error)")\n")
+            return refusal?.code ?? (error as? RestoreRequest.Problem)?.code ?? .refused
+        }
+    }
+
+    private var instance: PostgresInstance {
+        var instance = PostgresInstance(
+            dataDirectory: configuration.dataDirectory, binDirectory: configuration.postgresBinDirectory,
+            runtimeDirectory: configuration.runtimeDirectory, socketDirectory: configuration.runtimeDirectory,
+            port: configuration.postgresPort, listenAddresses: configuration.listenAddress,
+            clusterName: configuration.clusterName, adminRole: configuration.adminRole)
+        (instance.walDirectory, instance.backupProgram) = (
+            configuration.walDirectory, configuration.pgbackrestProgram
+        )
+        return instance
+    }
+
+    private func restore(_ request: RestoreRequest) throws {
+        guard configuration.nodeKind == .data else {
+            throw BackupError("this node is a witness: use a data node")
+        }
+        if case .time(let time) = request.target {
+            conversation.tell(
+                "restoring to \(time)" + (request.assumedZone.map { "; time zone assumed: \($0)" } ?? ""))
+        }
+        let destination = RestoreDestination(
+            request.copy?.directory ?? configuration.dataDirectory + ".restored")
+        try check(request, destination)
+        let own = request.repository == nil ? try askAgent() : nil
+        let process = try RestoreProcess(configuration)
+        RestoreProcess.catchSignals()
+        if let own {
+            return try restore(
+                request, from: own, PgBackRest(instance, stanza: own.stanza), destination, process)
+        }
+        guard var repository = request.repository else { return }
+        // In memory, and only for as long as the restore takes.
+        let scratch =
+            (Files.isDirectory("/dev/shm") ? "/dev/shm" : "/tmp") + "/matriarch." + SecureRandom.password()
+        let nameless = PgBackRest(instance, stanza: "", directory: scratch)
+        defer {
+            do { try nameless.forget() } catch {
+                Transcript.complain("warning: remove \(scratch): \(error)\n")
+            }
+        }
+        repository.stanza = try stanza(in: repository, nameless)
+        let tool = PgBackRest(instance, stanza: repository.stanza, directory: scratch)
+        try tool.write(BackupPolicy(repository: repository, schedule: BackupSchedule()))
+        try restore(request, from: RestoreSource(repository, of: nil), tool, destination, process)
+    }
+
+    // MARK: before anything is copied
+
+    private func check(_ request: RestoreRequest, _ destination: RestoreDestination) throws {
+        guard let port = request.copy?.port else {
+            try checkNodeIsEmpty()
+            return try destination.checkEmpty()
+        }
+        try destination.checkApart(from: instance, and: [configuration.stateDirectory])
+        try destination.checkEmpty()
+        let reserved = [
+            configuration.postgresPort, configuration.proxyPort, configuration.proxyReadonlyPort,
+            configuration.proxyPoolerPort, configuration.httpPort, configuration.peerPort,
+        ]
+        guard !reserved.contains(Int(port)), let address = SocketAddress(host: "127.0.0.1", port: port) else {
+            throw BackupError("port \(port) is in use by the cluster: choose another")
+        }
+        do { close(try Sockets.listen(on: address)) } catch {
+            throw BackupError("port \(port) can't be used on 127.0.0.1 (\(error.reason)): choose another")
+        }
+    }
+
+    private func checkNodeIsEmpty() throws {
+        let state = ["state.a", "state.b"].map { "\(configuration.stateDirectory)/\($0)" }
+        if let file = state.first(where: Files.exists) {
+            throw BackupError(
+                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If it is "
+                    + "in no cluster, stop matriarchd and move state.a and state.b away")
+        }
+        for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
+            try RestoreDestination(directory).checkEmpty()
+        }
+        guard configuration.bootstrapExpect == 1 else {
+            throw Refusal(
+                code: .configuration,
+                reason:
+                    "one node begins the new cluster, and the others join it: set bootstrap_expect = 1 here")
+        }
+    }
+
+    private func askAgent() throws -> RestoreSource {
+        conversation.tell("asking the primary to archive its newest WAL")
+        let (json, code, complaint) = conversation.answer(to: .restore, silence: 90_000_000_000)
+        guard let source = json.flatMap({ try? JSONDecoder().decode(RestoreSource.self, from: Data($0)) })
+        else {
+            let advice = code == .unreachable ? " With --repository a restore needs no agent" : ""
+            throw Refusal(
+                code: code == .done ? .refused : code, reason: (complaint ?? Conversation.unreadable) + advice
+            )
+        }
+        if let why = source.whyNoMark ?? source.mark?.failure {
+            Transcript.complain("warning: \(why); only what the archive has already can be restored\n")
+        }
+        return source
+    }
+
+    private func stanza(in repository: BackupRepository, _ tool: PgBackRest) throws -> String {
+        try tool.write(BackupPolicy(repository: repository, schedule: BackupSchedule()))
+        try tool.checkVersion()
+        let names: [String]
+        do { names = try tool.stanzas() } catch { throw error.explained(for: repository) }
+        let own = BackupRepository.stanza(ofCluster: configuration.clusterName)
+        if names.count == 1 || names.contains(own) { return names.count == 1 ? names[0] : own }
+        if names.isEmpty { throw BackupError("\(repository.location) holds no backups") }
+        throw BackupError(
+            "\(repository.location) holds \(names.joined(separator: ", ")): set cluster_name to one"
+        )
+    }
+
+    // MARK: the work
+
+    private func restore(
+        _ request: RestoreRequest, from source: RestoreSource, _ tool: PgBackRest,
+        _ destination: RestoreDestination,
+        _ process: RestoreProcess
+    ) throws {
+        if request.copy != nil, source.location.hasPrefix("/") {
+            try destination.checkApart(from: instance, and: [source.location])
+        }
+        let catalog: BackupCatalog
+        do { catalog = try source.catalog(tool, isWanted: RestoreProcess.isWanted) } catch let error
+            as BackupError
+        {
+            throw request.repository.map(error.explained) ?? error
+        }
+        let plan = try RestorePlan(to: request.target, from: source, in: catalog)
+        let existing = try process.asOperator { destination.existingPart }
+        if let lack = try process.asOperator({ try plan.lackOfRoom(at: existing) }) {
+            throw BackupError(lack)
+        }
+        var receipt = Receipt(
+            backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
+            directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
+            isDryRun: conversation.invocation.has("dry-run"))
+        conversation.tell(
+            "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
+                + "(\(Restore.text(bytes: plan.bytes))) "
+                + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
+        if !receipt.isDryRun {
+            let restore = Restore(
+                plan, from: tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
+            try filling(destination, below: existing, process) {
+                let meter = RestoreMeter(conversation)
+                defer { meter.end() }
+                let last = try restore.run(isWanted: RestoreProcess.isWanted, onProgress: meter.show)
+                receipt.lastTransaction = last?.description
+                receipt.lines = last.map { ["the last transaction that was restored is of \($0)"] } ?? []
+                receipt.lines +=
+                    try request.copy.map { try start(restore, in: destination.path, port: $0.port) }
+                    ?? adopt(destination.path)
+            }
+        }
+        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: receipt) }
+        receipt.lines.forEach(conversation.tell)
+    }
+
+    /// Creates the directory, and takes all back if the work fails.
+    private func filling(
+        _ destination: RestoreDestination, below existing: String, _ process: RestoreProcess,
+        _ work: () throws -> Void
+    ) throws {
+        try process.asOperator {
+            try destination.checkEmpty()
+            try destination.make(for: process.user)
+        }
+        // A second restore into the directory must not remove the files of the first.
+        let lock = Files.isDirectory(destination.path) ? try Files.lockDirectory(destination.path) : nil
+        defer { withExtendedLifetime(lock) {} }
+        if lock != nil { try destination.checkEmpty() }
+        do {
+            guard lock != nil else {
+                throw BackupError("\(OwnUser.name) may not enter the directories above it")
+            }
+            try work()
+        } catch {
+            var left = "no Postgres runs there, and what was restored is removed"
+            do {
+                try Restore.empty(destination.path)
+                try process.asOperator { try destination.unmake(below: existing) }
+            } catch { left = "no Postgres runs there; remove what is left (\(error))" }
+            let why = RestoreProcess.isWanted() ? "\(error)" : "the restore was interrupted"
+            throw BackupError("\(why)\n\(destination.path): \(left)")
+        }
+    }
+
+    private func start(_ restore: Restore, in directory: String, port: UInt16) throws -> [String] {
+        let copy = RestoredCopy(of: restore)
+        try copy.start(port: Int(port))
+        guard RestoreProcess.isWanted() else {
+            try copy.stop()
+            throw BackupError("the restore was interrupted")
+        }
+        let (path, user) = (Self.quoted(directory), Self.quoted(OwnUser.name))
+        let local = "psql -h \(path) -p \(port) -U \(Self.quoted(configuration.adminRole)) postgres"
+        return [
+            "the restored Postgres takes sessions on 127.0.0.1:\(port), with the passwords of that time",
+            "connect:  psql -h 127.0.0.1 -p \(port) -U \(Self.quoted(configuration.operatorRole)) postgres",
+        ] + (copy.socketDirectory == nil ? [] : ["or, without a password:  sudo -u \(user) \(local)"]) + [
+            "stop it:  sudo -u \(user) \(Self.quoted(copy.controlProgram)) stop -D \(path)",
+            "then remove \(path); its log is \(Self.quoted(copy.logFile))",
+        ]
+    }
+
+    private func adopt(_ directory: String) throws -> [String] {
+        try CopyAdoption(of: directory, by: instance).run() + [
+            "now start matriarchd here, and then on the other members, which join the new cluster",
+            "its backups need a repository of their own: keep the old one as it is",
+        ]
+    }
+
+    /// As one word of a shell.
+    private static func quoted(_ word: String) -> String {
+        word.wholeMatch(of: #/[A-Za-z0-9_.\/-]+/#) != nil
+            ? word : "'" + word.replacing("'", with: "'\\''") + "'"
+    }
 }

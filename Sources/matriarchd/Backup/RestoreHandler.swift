@@ -1,15 +1,120 @@
+import Config
+import Consensus
 import Control
+import FoundationEssentials
 import Platform
+import Postgres
 import Supervision
 
+/// Prepares a restore: has the primary archive its newest WAL, and says where the repository is. The command
+/// does the rest in its own process.
 final class RestoreHandler {
+    /// Each takes a thread and a connection on the primary.
+    private static let mostAtOnce = 4
+    /// How long a new primary has to archive what former primaries did not.
+    private static let catchingUp = Duration.seconds(15)
+    private static let pollInterval = Duration.milliseconds(200)
+
+    private struct Answer: Codable {
+        var mark: RestoreMark?
+        var refusal: String?
+
+        private enum CodingKeys: String, CodingKey {
+            case mark = "mark"
+            case refusal = "refusal"
+        }
+    }
+
     private let node: any NodeView
+    private let loop: EventLoop
+    private let peers: PeerQuestions
+    private var running = 0
     /// Hands a command to the node. `Agent` sets it before anything else is called.
     var request: NodeRequest = { _, _ in }
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) { self.node = node }
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+    }
 
-    func take(_ call: ControlCall) { call.fail(.refused, "not built") }
+    func take(_ call: ControlCall) {
+        prepare { source in
+            guard let source else { return call.fail(.refused, Self.noBackups) }
+            call.reply(source)
+        }
+    }
 
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {}
+    static let noBackups = "the cluster has no backups: set them up with matriarch backup configure"
+
+    /// - Parameter done: gets nil when the cluster has no repository.
+    func prepare(_ done: @escaping (RestoreSource?) -> Void) {
+        guard node.document?.backup != nil else { return done(nil) }
+        askPrimary { [node] answer in
+            guard let document = node.document, let repository = document.backup?.repository else {
+                return done(nil)
+            }
+            var source = RestoreSource(repository, of: document)
+            (source.mark, source.whyNoMark) = (answer.mark, answer.refusal)
+            done(source)
+        }
+    }
+
+    private func askPrimary(_ done: @escaping (Answer) -> Void) {
+        guard let primary = node.openPrimary else {
+            return done(Answer(refusal: "the cluster has no primary that takes writes"))
+        }
+        if primary == node.settings.member.id { return mark(done) }
+        // A primary that is lost is not waited for as long as one that archives.
+        peers.ask(.clock, only: [primary], within: .seconds(3)) { [peers] answers, _ in
+            let silence = Answer(refusal: "the agent of the primary, \(primary), does not answer")
+            if answers.isEmpty { return done(silence) }
+            let limit = RestoreMark.patience + Self.catchingUp + .seconds(5)
+            peers.ask(.restore, only: [primary], within: limit) { answers, _ in
+                let json = Data((answers.first?.text ?? "").utf8)
+                done((try? JSONDecoder().decode(Answer.self, from: json)) ?? silence)
+            }
+        }
+    }
+
+    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {
+        mark { if let json = try? ControlCall.json($0) { say(String(decoding: json, as: UTF8.self)) } }
+    }
+
+    private func mark(_ done: @escaping (Answer) -> Void) {
+        let (me, instance) = (node.settings.member.id, node.configuration.postgresInstance)
+        guard node.openPrimary == me else {
+            return done(Answer(refusal: "\(me) is not the primary any more"))
+        }
+        guard running < Self.mostAtOnce else {
+            return done(Answer(refusal: "\(me) prepares \(Self.mostAtOnce) restores already"))
+        }
+        do {
+            let worker = try WorkerThread(name: "restore", loop: loop, capacity: 1)
+            defer { worker.stop(join: false) }
+            try worker.submit({ Result { try RestoreMark(on: instance) } }) { [weak self] result in
+                self?.running -= 1
+                switch result {
+                case .failure(let error): done(Answer(refusal: "\(me): \(error)"))
+                case .success(let mark) where mark.failure != nil: done(Answer(mark: mark))
+                case .success(let mark):
+                    let deadline = BootClock.now() + Self.catchingUp.nanoseconds
+                    self?.awaitFormerWAL(until: deadline) { done(Answer(mark: mark)) }
+                }
+            }
+            running += 1
+        } catch { done(Answer(refusal: "\(me): \(error)")) }
+    }
+
+    /// Postgres' archiver sees only to this primary's own WAL. What is missing in the end shows as a gap.
+    private func awaitFormerWAL(until deadline: Int64, _ done: @escaping () -> Void) {
+        let timeline = node.document?.primary?.timeline
+        guard let fork = node.document?.lineages.last(where: { $0.timeline == timeline })?.switchLSN,
+            BootClock.now() < deadline
+        else { return done() }
+        if let upTo = node.status().archive?.upTo, upTo.timeline == timeline, upTo.lsn >= fork {
+            return done()
+        }
+        loop.at(BootClock.now() + Self.pollInterval.nanoseconds) { [weak self] in
+            self?.awaitFormerWAL(until: deadline, done)
+        }
+    }
 }

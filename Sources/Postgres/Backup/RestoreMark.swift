@@ -1,0 +1,56 @@
+internal import Platform
+public import Supervision
+
+/// The present, as the primary names it for a restore. A commit follows it in the WAL, so a replay to this
+/// position or to an earlier time ends by reaching its target.
+public struct RestoreMark: Hashable, Codable, Sendable {
+    public var lsn: LSN
+    /// The primary's clock, in microseconds since 1970.
+    public var time: Int64
+    /// Why the WAL with that commit is not in the archive.
+    public var failure: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case lsn = "lsn"
+        case time = "time"
+        case failure = "failure"
+    }
+
+    /// The longest wait for the archiver.
+    public static let patience = Duration.seconds(40)
+
+    /// Has the local primary commit, end its segment and archive it. Blocks.
+    public init(on instance: PostgresInstance) throws {
+        let deadline = Deadline.after(Self.patience)
+        let session = try instance.openSession(until: Deadline.after(.seconds(5)))
+        func row(_ statement: String, _ values: [String] = []) throws -> [String] {
+            try session.query(statement, values, until: deadline + 2_000_000_000).first?.map { $0 ?? "" }
+                ?? []
+        }
+        let now = try row(
+            "select pg_current_wal_insert_lsn(), (extract(epoch from clock_timestamp()) * 1000000)::bigint, "
+                + "(select failed_count from pg_stat_archiver)")
+        guard now.count == 3, let lsn = LSN(now[0]), let time = Int64(now[1]) else {
+            throw BackupError("Postgres named no WAL position")
+        }
+        (self.lsn, self.time) = (lsn, time)
+        _ = try row("select pg_current_xact_id()")
+        let segment = try row("select pg_walfile_name(pg_switch_wal())").joined()
+        // The status file of an archived segment may be gone after a checkpoint, with the segment.
+        let (status, file) = (
+            instance.data("pg_wal/archive_status/\(segment)"), instance.data("pg_wal/\(segment)")
+        )
+        let start = BootClock.now()
+        while !Files.exists(status + ".done"), Files.exists(file) {
+            // The archiver tries three times before it rests.
+            let fails =
+                try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[2]]) == ["t"]
+            if fails || Deadline.isPast(deadline) {
+                let why = fails ? "archive_command fails" : "the archiver is behind"
+                failure = "the primary has not archived segment \(segment): \(why)"
+                return
+            }
+            Deadline.pause(Deadline.rest(since: start, within: .milliseconds(20) ... .milliseconds(500)))
+        }
+    }
+}

@@ -1,0 +1,103 @@
+internal import Glibc
+internal import Platform
+public import Supervision
+
+/// How far a restore test has got, as its member tells the one that asked, and that one the command.
+public struct VerifyNews: Hashable, Codable, Sendable {
+    public var member: String
+    public var progress: RestoreProgress?
+    /// Set when the test has ended.
+    public var result: BackupVerification?
+    /// Why the member makes no test, or has called it off.
+    public var refusal: String?
+    /// Whether asking again soon would not help.
+    public var isLasting = false
+
+    private enum CodingKeys: String, CodingKey {
+        case member = "member"
+        case progress = "progress"
+        case result = "result"
+        case refusal = "refusal"
+        case isLasting = "lasting"
+    }
+
+    public init(member: String, refusal: String? = nil, isLasting: Bool = false) {
+        (self.member, self.refusal, self.isLasting) = (member, refusal, isLasting)
+    }
+
+    public var hasEnded: Bool { result != nil || refusal != nil }
+}
+
+/// The restore test of one member: restores the newest backup beside the data directory, replays to the
+/// position that the primary named, and removes it all.
+public struct Verify: Sendable {
+    /// The test is called off before it takes the room that the member's own Postgres needs.
+    private static let reserve: UInt64 = 512 << 20
+
+    private let instance: PostgresInstance
+    private let member: String
+
+    public init(_ instance: PostgresInstance, member: String) {
+        (self.instance, self.member) = (instance, member)
+    }
+
+    private var directory: String { instance.dataDirectory + ".verify" }
+
+    /// Whether a test that was killed has left its files.
+    public var hasLeftovers: Bool { Files.exists(directory) }
+
+    public func removeLeftovers() {
+        do {
+            try Restore.empty(directory)
+            try Files.removeTree(directory)
+        } catch { Log.warning("the files of a restore test can't be removed", [("error", "\(error)")]) }
+    }
+
+    /// Blocks, and lowers the priority of the calling thread for good.
+    public func run(
+        _ source: RestoreSource, to mark: RestoreMark, isWanted: @escaping () -> Bool,
+        onProgress: @escaping (RestoreProgress) -> Void
+    ) -> VerifyNews {
+        // Linux keeps the value for each thread, and its children inherit it.
+        _ = nice(5)
+        removeLeftovers()
+        defer { removeLeftovers() }
+        var (backup, failure): (String?, String?)
+        var lacksRoom: String?
+        do {
+            let tool = PgBackRest(instance, stanza: source.stanza)
+            let plan = try RestorePlan(
+                to: .latest, from: source, in: try source.catalog(tool, isWanted: isWanted))
+            backup = plan.backup
+            lacksRoom = try plan.lackOfRoom(at: Files.directory(of: directory), keeping: Self.reserve)
+            if lacksRoom == nil {
+                try Files.makeDirectory(directory)
+                let restore = Restore(plan, from: tool, into: Restore.resolved(directory), for: .test)
+                _ = try restore.run(
+                    isWanted: {
+                        if (try? Files.freeBytes(at: directory)) ?? .max < Self.reserve {
+                            lacksRoom = "the disk of \(directory) was about to fill up"
+                        }
+                        return lacksRoom == nil && isWanted()
+                    }, onProgress: onProgress)
+            }
+        } catch { failure = "\(error)" }
+        if let lacksRoom { return VerifyNews(member: member, refusal: lacksRoom, isLasting: true) }
+        guard isWanted() else { return VerifyNews(member: member, refusal: "the test was called off") }
+        var news = VerifyNews(member: member)
+        news.result = BackupVerification(
+            ended: WallClock.now().seconds, member: member, backup: backup, target: mark.lsn, failure: failure
+        )
+        return news
+    }
+}
+
+extension BackupSchedule {
+    /// When the next restore test is due, in seconds since 1970; nil for never. The first one follows the
+    /// first backup by an hour, and one that failed is repeated after a day.
+    public func verificationDue(after last: BackupVerification?, _ record: BackupRecord?) -> Int64? {
+        guard verifySeconds > 0, let newest = record?.newest else { return nil }
+        guard let last else { return (record?.restorableFrom ?? newest.ended) + min(verifySeconds, 3600) }
+        return last.ended + (last.failure == nil ? verifySeconds : min(verifySeconds, 86400))
+    }
+}
