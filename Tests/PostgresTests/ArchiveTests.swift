@@ -1,4 +1,5 @@
 import Consensus
+import Glibc
 import Platform
 import Supervision
 import TestSupport
@@ -7,97 +8,154 @@ import Testing
 @testable import Postgres
 
 @Suite(.serialized) struct ArchiveTests {
-    @Test(.requiresPostgres) func whatAPrimaryHadYetToArchiveIsArchivedWhenItBecomesAStandby() async {
+    /// Two primaries die while the archive is away. Timeline 2 was used by a dead branch, and 3 and 5 never.
+    private static func twoFailovers(_ kind: ArchiveStage.Kind) throws {
+        let stage = try ArchiveStage(kind)
+        let (a, b, c) = (stage.first, try stage.standby("b"), try stage.standby("c"))
+        let known = try a.fillSegment()
+        waitUntil("the archive has a segment that the standbys hold") { stage.has(known) }
+        let dead = "1\t0/9000000\ta dead branch\n"
+        try Files.replace(a.postgres.data("00000002.history"), dead)
+        if kind == .pgBackRest {
+            let push = ["archive-push", a.postgres.data("00000002.history")]
+            try stage.tool.run(push, within: .seconds(60))
+        } else {
+            try a.shell("cp 00000002.history \(stage.place)")
+        }
+        try stage.close()
+        var names = try (1...2).map { _ in try a.fillSegment() }
+        b.slots = [c.member.slotName]
+        try c.catchUp(with: a)
+        try c.perform(.freeze)
+        try b.takeOver(from: a, as: 4, skipping: [2, 3])
+        try c.perform(.follow(c.upstream(b, timeline: 4)))
+        names += try (1...2).map { _ in try b.fillSegment() }
+        try c.takeOver(from: b, as: 6, skipping: [5])
+
+        let during = try waitFor("the outage is told") {
+            let outcome = try c.round(from: nil)
+            return outcome.failure == nil ? nil : outcome
+        }
+        let firstLacking = try #require(WALNames.segment(names[0], segmentBytes: 1 << 24)).number
+        #expect(during.upTo.bytes >> 24 <= firstLacking)
+        try stage.open()
+        #expect(try c.archiveAll(from: during.upTo, isBusy: kind == .opaque || kind == .library) == [])
+        for name in names + (2...6).map({ WALNames.history($0) }) { #expect(stage.has(name), "\(name)") }
+        #expect(try stage.text(of: "00000002.history").contains("a dead branch"))
+        #expect(try stage.text(of: "00000004.history").hasPrefix("1\t"))
+        #expect(try stage.text(of: "00000005.history").hasPrefix("# burnt"))
+        #expect(try ArchiveMarks(c.context.wal).ready().allSatisfy { $0.hasPrefix("00000006") })
+    }
+
+    @Test(.requiresPostgres) func whatTwoPrimariesLeftIsArchivedByAGuardedCommand() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.guarded) } }
+    }
+
+    @Test(.requiresPostgres) func whatTwoPrimariesLeftIsArchivedByAnyCommand() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.opaque) } }
+    }
+
+    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major == 15))
+    func whatTwoPrimariesLeftIsArchivedByALibrary() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.library) } }
+    }
+
+    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major <= 15))
+    func whatTwoPrimariesLeftIsArchivedByPgBackRest() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.pgBackRest) } }
+    }
+
+    @Test(.requiresPostgres) func anOutageIsNotTakenForAKnownNameAndAKnownNameBlocksNothing() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let a = try Instance("a")
-                let place = a.directory.file("archive")
-                try Files.makeDirectory(place)
-                try a.found()
-                try a.sql("alter system set archive_mode = on")
-                // Closed for now, as a network drive that is away.
-                try a.sql("alter system set archive_command = 'test -f \(place)/open && cp %p \(place)/%f'")
+                let stage = try ArchiveStage(.opaque)
+                let (a, b) = (stage.first, try stage.standby("b"))
+                let known = try a.fillSegment()
+                waitUntil("the archive has it") { stage.has(known) }
+                let from = try a.position
+                try stage.close()
+                let lacking = try a.fillSegment()
+                try b.catchUp(with: a)
                 try a.perform(.stop(bound: .seconds(20)))
-                try a.arm()
-                try a.perform(.startPrimary(a.configuration(asPrimary: true)))
-                try a.write(1)
-                try a.perform(.stop(bound: .seconds(20)))
-                let status = a.postgres.data("pg_wal/archive_status")
-                let left = try Files.list(status).filter { $0.hasSuffix(".ready") }
-                #expect(!left.isEmpty)
-                try Files.replaceDurably(place + "/open", [])
-                try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 1)))
-                for mark in left {
-                    let name = String(mark.dropLast(".ready".count))
-                    #expect(
-                        Files.exists("\(place)/\(name)") && Files.exists("\(status)/\(name).done"), "\(name)")
-                }
+                try b.perform(.freeze)
+                _ = try b.awaitSettled()
+                try stage.open()
+                try b.arm()
+                _ = try b.promote(PromotionPlan(timeline: 2, skip: []))
+                let marks = ArchiveMarks(b.context.wal)
+                _ = try waitFor("the archiver is idle") { try marks.ready().isEmpty ? true : nil }
+
+                // The archiver has nothing to fail on, so only the refusals show the outage.
+                try stage.close()
+                for _ in 1...5 { #expect(try b.round(from: from).upTo <= from) }
+                try stage.open()
+                // As an agent leaves it that dies while it hands a known name to the archiver.
+                try marks.markReady(known)
+                try b.archiveAll(from: from, isBusy: true)
+                #expect(stage.has(lacking) && marks.isDone(known))
             }
         }
     }
 
-    @Test(.requiresPostgres) func numbersThatWereNeverUsedAreArchivedForThoseWhoRestore() async {
+    @Test(.requiresPostgres) func whatIsGoneOrDiffersIsToldOnceAndAPartOfAFileIsAFailure() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                let place = a.directory.file("archive")
-                try Files.makeDirectory(place)
-                // The other promotion to 3 did succeed, and its history is there.
-                try Files.replaceDurably(place + "/00000003.history", Array("real".utf8))
-                try a.sql("alter system set archive_mode = on")
-                try a.sql(
-                    "alter system set archive_command = 'test ! -f \(place)/%f && cp %p \(place)/%f'")
-                try b.join(a)
-                try b.catchUp(with: a)
-                try b.perform(.freeze)
-                _ = try b.awaitSettled()
-                try a.kill()
-                try b.arm()
-                _ = try b.promote(PromotionPlan(timeline: 4, skip: [2, 3]))
-                try b.perform(.checkpoint())
-                #expect(try Files.readText(place + "/00000002.history").hasPrefix("# burnt"))
-                #expect(try Files.readText(place + "/00000003.history") == "real")
-                try b.sql("select pg_switch_wal()")
-                _ = try waitFor("its own history gets there after all") {
-                    Files.exists(place + "/00000004.history") ? true : nil
-                }
-                #expect(try b.sql("select failed_count from pg_stat_archiver") == "0")
-                let done = b.postgres.data("pg_wal/archive_status/00000003.history.done")
-                _ = try waitFor("the one that was used is let be") {
-                    Archive(context: b.context).archivePlaceholders()
-                    return Files.exists(done) ? true : nil
-                }
-                #expect(try Files.readText(place + "/00000003.history") == "real")
+                let stage = try ArchiveStage(.guarded)
+                let (a, b) = (stage.first, try stage.standby("b"))
+                try a.fillSegment()
+                let from = try a.position
+                let names = try (1...4).map { _ in try a.fillSegment() }
+                waitUntil("the archive has them") { stage.has(names[3]) }
+                try b.takeOver(from: a, as: 2)
+                try b.sql("checkpoint")
+                try b.shell(
+                    """
+                    rm pg_wal/\(names[0]); cd \(stage.place); rm \(names[0]) \(names[3])
+                    cp \(names[2]) \(names[1]); truncate -s 100000 \(names[2])
+                    """)
+                let first = try b.round(from: from)
+                #expect(first.missing?.contains("lacks \(names[0])") == true, "\(first)")
+                #expect(first.missing?.contains("other bytes for \(names[1])") == true, "\(first)")
+                #expect(first.failure?.contains(names[2]) == true, "\(first)")
+                #expect(WALNames.segment(first.upTo, timeline: 1, segmentBytes: 1 << 24) == names[2])
+                #expect(stage.has(names[3]))
+                try Files.removeDurably("\(stage.place)/\(names[2])")
+                #expect(try b.archiveAll(from: from) == [])
+                try b.shell("cmp pg_wal/\(names[2]) \(stage.place)/\(names[2])")
             }
         }
     }
 
-    @Test(.requiresPostgres) func anArchiveThatWasAwayGetsTheUnusedNumbersLater() async {
+    @Test(.requiresPostgres) func aHangingArchiveIsAFailureAndACancelledRoundEndsItsCommand() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                let place = a.directory.file("archive")
-                try Files.makeDirectory(place)
-                try a.sql("alter system set archive_mode = on")
-                try a.sql("alter system set archive_command = 'test -f \(place)/open && cp %p \(place)/%f'")
-                try b.join(a)
-                try b.catchUp(with: a)
-                try b.perform(.freeze)
-                _ = try b.awaitSettled()
-                try a.kill()
-                try b.arm()
-                _ = try b.promote(PromotionPlan(timeline: 3, skip: [2]))
-                try b.perform(.checkpoint())
-                #expect(!Files.exists(b.postgres.data("pg_wal/archive_status/00000002.history.done")))
-                try Files.replaceDurably(place + "/open", [])
-                // Postgres' own archiver would sleep for a minute.
-                try b.sql("select pg_switch_wal()")
-                _ = try waitFor("the archive has it") {
-                    Archive(context: b.context).archivePlaceholders()
-                    return Files.exists(place + "/00000002.history") ? true : nil
+                let stage = try ArchiveStage(.opaque)
+                let (a, b) = (stage.first, try stage.standby("b"))
+                try a.archiveAll(from: nil)
+                let from = try a.position
+                try Files.replace(stage.place + "/hangs", "")
+                let name = try a.fillSegment()
+                let round = ArchiveRound(plan: ArchivePlan(from: from), patience: .milliseconds(200))
+                let told = try waitFor("the hang is told") { try round.run(in: a.context).failure }
+                #expect(told.contains(name))
+                #expect(try a.round(from: from).upTo <= from)
+
+                try b.takeOver(from: a, as: 2)
+                let cancellation = Cancellation()
+                let commands = { (try? ProcessTable.children(of: getpid())) ?? [] }
+                let isCommand: @Sendable (ProcessTable.Entry) -> Bool = { $0.command == "sh" }
+                let canceller = try Thread.start(name: "cancel") {
+                    waitUntil("the command runs") {
+                        (try? ProcessTable.children(of: getpid()))?.contains(where: isCommand) == true
+                    }
+                    cancellation.cancel()
                 }
+                let outcome = b.context(cancellation) { _ in }.outcome(of: .archive(ArchivePlan(from: from)))
+                canceller.join()
+                #expect(outcome.archive == nil && !commands().contains(where: isCommand))
+                try Files.removeDurably(stage.place + "/hangs")
+                try b.archiveAll(from: from)
+                #expect(stage.has(name))
             }
         }
     }

@@ -48,21 +48,26 @@ import Testing
         }
     }
 
-    @Test(.requiresPostgres) func withEachRoundOfTheSlotsTheArchiveIsAskedAgain() async {
+    @Test(.requiresPostgres) func aFormerPrimaryArchivesItsRestWhileItRunsAsAStandby() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let a = try Instance("a")
-                try a.perform(.initialize(attempt: 1, Instance.credentials))
-                let lines = "archive_mode = on\narchive_command = 'cp %p \(a.directory.path)/%f'\n"
-                _ = try Files.append(a.postgres.data("postgresql.conf"), Array(lines.utf8), mode: 0o600)
-                try a.arm()
-                try a.perform(.startPrimary(a.configuration(asPrimary: true)))
-                let name = WALNames.history(2)
-                let placeholder = Array(WALDirectory.placeholder.utf8)
-                try Files.replaceDurably(a.postgres.data("pg_wal/" + name), placeholder)
+                let stage = try ArchiveStage(.opaque)
+                let a = stage.first
+                try stage.close()
+                try a.write(1)
+                try a.perform(.stop(bound: .seconds(20)))
+                let marks = ArchiveMarks(a.context.wal)
+                let left = try marks.ready()
+                #expect(!left.isEmpty)
+                // The start must end while the archive still hangs.
+                try stage.open()
+                try Files.replace(stage.place + "/hangs", "")
                 let driver = try Driver(a)
-                #expect(try driver.perform(.tendSlots(SlotCare([]))).result == .done)
-                waitUntil("the archive has it") { Files.exists(a.directory.file(name)) }
+                let start = PostgresOrder.startStandby(a.configuration(asPrimary: false, timeline: 1))
+                #expect(try driver.perform(start).result == .done)
+                #expect(try marks.ready() == left)
+                try Files.removeDurably(stage.place + "/hangs")
+                waitUntil("the archive has them") { left.allSatisfy { stage.has($0) && marks.isDone($0) } }
                 driver.stop()
             }
         }

@@ -106,6 +106,8 @@ final class Instance {
     var synchronousStandbys = ManagedConfiguration.SynchronousStandbys.none
     var memberAddresses = ["127.0.0.1"]
     var slots: [String] = []
+    var backup: BackupPolicy?
+    var settings: [PostgresSetting] = []
     private var epoch: UInt64 = 0
 
     init(_ name: String) throws {
@@ -142,10 +144,12 @@ final class Instance {
     // MARK: orders
 
     func configuration(asPrimary: Bool, timeline: Timeline? = nil) -> ManagedConfiguration {
-        ManagedConfiguration(
+        var configuration = ManagedConfiguration(
             synchronousStandbys: asPrimary ? synchronousStandbys : .placeholder,
             memberAddresses: memberAddresses, slots: slots, credentials: Self.credentials,
             lease: .seconds(5), isPrimary: asPrimary, timeline: timeline)
+        (configuration.backup, configuration.settings) = (backup, settings)
+        return configuration
     }
 
     func upstream(_ source: Instance, timeline: Timeline, valid: Bool = true) -> Upstream {

@@ -93,7 +93,8 @@ import Testing
                         try waitFor("it is up") { try? a.sql("select count(*) from mark") } == "\(number + 1)"
                     )
                     try Self.expectWAL(of: a, in: "wal\(number)")
-                    let copies = try a.shell("find .. -name '00000001*' -printf '%h\\n' | sort -u")
+                    let places = "find .. -name '00000001*' -printf '%h\\n' | sed 's,/archive_status$,,'"
+                    let copies = try a.shell(places + " | sort -u")
                     #expect(copies.split(separator: "\n") == ["../wal\(number)"])
                 }
                 #expect(try a.shell("cat */notes").hasPrefix("mine"))

@@ -156,6 +156,11 @@ struct ManagedSettings {
             && instance.replicationTLS(at: TLSFiles(instance).state?.stage ?? .off) != nil
     }
 
+    /// The keys of archiving are managed too while the cluster has a backup policy.
+    func manages(_ key: String, under configuration: ManagedConfiguration) -> Bool {
+        manages(key) || (configuration.backup != nil && ArchiveSettings.keys.contains(key))
+    }
+
     /// Writes our file, its line in postgresql.conf, and pg_hba.
     ///
     /// - Returns: whether anything changed.
@@ -173,6 +178,7 @@ struct ManagedSettings {
         if !Files.exists(instance.data(SlotRecord.fileName)) { try SlotRecord(instance: instance).write() }
         let shared = try ClusterSettingsFile(instance: instance).write(configuration.settings)
         let own = try Files.replaceIfDifferent(file, text)
+        if configuration.backup != nil { try provideIdleCommand() }
         let included = try include()
         let access = try SpareLogin.excluded { try AccessRules.write(configuration, instance) }
         return shared || own || included || access
@@ -191,6 +197,19 @@ struct ManagedSettings {
         return true
     }
 
+    /// Gives postgresql.conf the `archive_command` of a new cluster, unless it has one. `archive_mode` stays on
+    /// until a restart when the backup policy goes, and Postgres would then keep all WAL.
+    private func provideIdleCommand() throws(SystemError) {
+        let path = instance.data("postgresql.conf")
+        let lines = try Self.lines(of: path)
+        if lines.contains(where: { ["archive_command", "archive_library"].contains(Self.key(ofLine: $0)) }) {
+            return
+        }
+        // As the first line it overrides no included file.
+        let idle = Array("archive_command = '\(ArchiveSettings.idleCommand)'".utf8)
+        try Files.rewrite(path, Array(([idle[...]] + lines).joined(separator: [Self.newline])))
+    }
+
     private static let newline = UInt8(ascii: "\n")
     /// The size limit of a configuration file, far above what people write.
     private static let mostBytes = 16 << 20
@@ -203,14 +222,13 @@ struct ManagedSettings {
     /// Removes managed keys from postgresql.auto.conf, which would win over our file. For a Postgres that is
     /// stopped, or allows no ALTER SYSTEM.
     ///
-    /// - Parameter keys: these instead of the managed ones.
     /// - Returns: the keys that were there.
-    func cleanAutomaticFile(of keys: [String]? = nil) throws(SystemError) -> [String] {
+    func cleanAutomaticFile(of isManaged: (String) -> Bool) throws(SystemError) -> [String] {
         let path = instance.data("postgresql.auto.conf")
         guard Files.exists(path) else { return [] }
         var removed: [String] = []
         let kept = try Self.lines(of: path).filter { line in
-            guard let key = Self.key(ofLine: line), keys?.contains(key) ?? manages(key) else { return true }
+            guard let key = Self.key(ofLine: line), isManaged(key) else { return true }
             removed.append(key)
             return false
         }

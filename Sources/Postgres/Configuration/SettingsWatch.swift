@@ -24,9 +24,10 @@ final class SettingsWatch {
         var unread: String?
         /// The operator's request that this standby stay behind.
         var delayed: String?
-        /// The `synchronous_standby_names` in force is not the configured one.
+        /// The `synchronous_standby_names` in force is not the configured one, or the archive is not.
         var hasDrifted = false
         var standbyCapacity: Int?
+        var archives = false
     }
 
     private var last: (occasion: Occasion, at: Int64, finding: Finding)?
@@ -57,6 +58,13 @@ final class SettingsWatch {
         var finding = Self.finding(in: rows, required, isStandby: occasion.replay != nil)
         finding.hasDrifted =
             try session.query(repeated: SynchronousSettings.hasDrifted, until: deadline).value == "t"
+        if !finding.hasDrifted {
+            finding.hasDrifted =
+                try session.query(repeated: ArchiveSettings.hasDrifted, until: deadline).value == "t"
+        }
+        if let row = try session.query(repeated: Self.archiving, until: deadline).first {
+            finding.archives = row[0] == "t" || !ArchiveCommand.doesNothing(row[1] ?? "")
+        }
         finding.unread = try session.query(repeated: Self.unread, until: deadline).value
         finding.standbyCapacity = try session.query(repeated: Self.capacity, until: deadline).value.flatMap {
             Int($0)
@@ -65,10 +73,15 @@ final class SettingsWatch {
         return finding
     }
 
-    /// A base backup takes two walsenders and a slot.
+    private static let archiving = """
+        select current_setting('archive_library', true) <> '', current_setting('archive_command')
+        where current_setting('archive_mode') <> 'off'
+        """
+
+    /// A base backup takes two walsenders and a slot, and the hold for the archive another slot.
     private static let capacity = """
         select least(current_setting('max_wal_senders')::int - 2,
-                     current_setting('max_replication_slots')::int - 1 - count(*))
+                     current_setting('max_replication_slots')::int - 2 - count(*))
         from pg_replication_slots where not temporary and not starts_with(slot_name, 'matriarch_')
         """
 

@@ -14,7 +14,6 @@ struct Checkpoint {
     func run(in context: OperationContext) throws {
         let session = try context.openSession()
         _ = try session.query("checkpoint", until: Deadline.after(.seconds(600)))
-        Archive(context: context).archivePlaceholders()
         if let successor { try beginSegment(for: successor, session, in: context) }
     }
 

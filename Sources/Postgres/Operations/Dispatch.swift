@@ -6,40 +6,46 @@ internal import Supervision
 extension OperationContext {
     func outcome(of order: PostgresOrder) -> PostgresOutcome {
         let result: PostgresOutcome.Result
-        var slots: SlotReport?
-        var archive: ArchiveOutcome?
+        var found = Findings()
         do {
-            result = try perform(SourcePassword(instance: instance).settled(in: order), &slots, &archive)
+            result = try perform(SourcePassword(instance: instance).settled(in: order), &found)
         } catch let error as Impossible {
             result = .impossible(error.description)
         } catch {
             result = .failed("\(error)")
         }
-        var outcome = PostgresOutcome(result: result, report: Self.report(by: statusQuery), slots: slots)
-        outcome.archive = archive
+        var outcome = PostgresOutcome(
+            result: result, report: Self.report(by: statusQuery), slots: found.slots)
+        (outcome.archive, outcome.hasLostHold) = (found.archive, found.hasLostHold)
         return outcome
     }
 
-    private func perform(
-        _ order: PostgresOrder, _ slots: inout SlotReport?, _ archive: inout ArchiveOutcome?
-    ) throws -> PostgresOutcome.Result {
+    /// What an operation has found, even if it then failed.
+    private struct Findings {
+        var slots: SlotReport?
+        var archive: ArchiveOutcome?
+        var hasLostHold = false
+    }
+
+    private func perform(_ order: PostgresOrder, _ found: inout Findings) throws -> PostgresOutcome.Result {
         switch order {
         case .initialize(let attempt, let credentials):
             try Initialize(attempt: attempt, credentials: credentials).run(in: self)
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
         case .stop(let bound, let draining, let dispensable):
-            slots = try Stop(bound: bound, draining: draining, leavingBehind: dispensable).run(in: self)
+            found.slots = try Stop(bound: bound, draining: draining, leavingBehind: dispensable).run(in: self)
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
         case .promote(let plan): return try Promote(plan: plan).run(in: self)
         case .clone(let plan): try Clone(plan: plan).run(in: self)
         case .rewind(let plan): try Rewind(plan: plan).run(in: self)
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
-        case .tendSlots(let care): try TendSlots(care: care).run(in: self, found: &slots)
+        case .tendSlots(let care):
+            try TendSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
-        case .archive(let plan): archive = try ArchiveRound(plan: plan).run(in: self)
+        case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
         }
         return .done
     }

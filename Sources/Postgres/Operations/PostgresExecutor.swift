@@ -7,8 +7,8 @@ internal import Synchronization
 /// idempotent.
 ///
 /// Foreground operations run one after the other. Background operations (settings, slots) run beside them,
-/// and so do checkpoints and archiving. All methods MUST be called on the loop's thread, and all handlers are called
-/// there.
+/// and so do checkpoints and archiving. All methods MUST be called on the loop's thread, and all handlers are
+/// called there.
 public final class PostgresExecutor {
     private let instance: PostgresInstance
     private let guardEndpoint: GuardEndpoint
@@ -20,6 +20,8 @@ public final class PostgresExecutor {
     private let archive: OperationLane
     private let verified = Verified()
     private var running: [JobID: Cancellation] = [:]
+    /// Ends the `ArchiveRest` that may be running.
+    private var rest = Cancellation()
 
     public init(
         instance: PostgresInstance, guardEndpoint: GuardEndpoint, loop: EventLoop,
@@ -57,6 +59,7 @@ public final class PostgresExecutor {
         // that waits for standbys asks for close polling itself.
         let isBackground = order.kind.lane != .foreground
         if !isBackground { poller.hurry() }
+        if Self.endsArchiveRest(order) { rest.cancel() }
         let lane =
             switch order.kind.lane {
             case .foreground: foreground
@@ -70,6 +73,7 @@ public final class PostgresExecutor {
                 self?.running[job] = nil
                 if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
                 self?.tidyUp(after: order, outcome)
+                if case .startStandby = order { self?.archiveRest() }
                 completion(outcome)
             }
         } catch {
@@ -80,6 +84,30 @@ public final class PostgresExecutor {
                 completion(PostgresOutcome(result: .failed(error.description), report: report))
             }
             loop.post(answer.run)
+        }
+    }
+
+    /// `ArchiveRest` needs `pg_wal` as the former primary has left it.
+    private static func endsArchiveRest(_ order: PostgresOrder) -> Bool {
+        switch order {
+        case .follow, .freeze: false
+        default: order.kind.lane == .foreground
+        }
+    }
+
+    /// No order waits for this, because other members may be waiting for the standby.
+    private func archiveRest() {
+        let names = verified.takeUnarchived()
+        if names.isEmpty { return }
+        rest = Cancellation()
+        let work: @Sendable () -> Void = { [instance, guardEndpoint, verified, rest] in
+            let context = OperationContext(
+                instance: instance, guardEndpoint: guardEndpoint, verified: verified, cancellation: rest,
+                tell: { _ in }, statusQuery: StatusQuery(instance))
+            ArchiveRest(context: context).run(names)
+        }
+        do { try archive.thread.submit(work, then: {}) } catch {
+            Log.info("the unarchived WAL files are left to the primary", [("reason", error.description)])
         }
     }
 
@@ -103,6 +131,7 @@ public final class PostgresExecutor {
     /// Lets running operations finish (a clone is cancelled) and ends the threads.
     public func stop() {
         for cancellation in running.values { cancellation.cancel() }
+        rest.cancel()
         foreground.thread.stop()
         background.thread.stop()
         checkpoints.thread.stop()

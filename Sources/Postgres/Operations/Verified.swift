@@ -13,8 +13,9 @@ final class Verified: Sendable {
         var passwords: KeptPasswords?
         /// The value by which commits wait and which every walsender uses.
         var syncStandbys: SyncStandbysInForce?
-        /// The timelines whose placeholder the archive refused, with the archiver's counts at that time.
-        var refusals: [Timeline: Archiver] = [:]
+        var archive: ArchiveMemory?
+        /// The WAL files that a former primary had not archived when it started as a standby.
+        var unarchived: [String] = []
         var told: [String: String] = [:]
         var lastStart: Int64?
         /// Runs in a row that ended with a crash soon after their start.
@@ -39,10 +40,17 @@ final class Verified: Sendable {
     }
     func note(_ syncStandbys: SyncStandbysInForce) { state.withLock { $0.syncStandbys = syncStandbys } }
 
-    func refusal(of timeline: Timeline) -> Archiver? { state.withLock { $0.refusals[timeline] } }
-    func note(_ archiver: Archiver, refused timeline: Timeline) {
-        state.withLock { $0.refusals[timeline] = archiver }
+    /// A round that is broken off may have taken marks from the archiver, so `awaited` is handed out once.
+    func archiveMemory(of subject: ArchiveMemory.Subject) -> ArchiveMemory {
+        state.withLock { state in
+            defer { state.archive?.awaited = [] }
+            return state.archive.flatMap { $0.subject == subject ? $0 : nil } ?? ArchiveMemory(subject)
+        }
     }
+    func note(_ memory: ArchiveMemory) { state.withLock { $0.archive = memory } }
+
+    func note(unarchived: [String]) { state.withLock { $0.unarchived = unarchived } }
+    func takeUnarchived() -> [String] { state.withLock { exchange(&$0.unarchived, with: []) } }
 
     /// - Parameter exit: how the run before ended.
     /// - Returns: whether the last two runs crashed within five minutes of their start.

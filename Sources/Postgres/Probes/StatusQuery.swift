@@ -214,6 +214,7 @@ final class StatusQuery {
         // A restart has not brought these.
         report.pendingRestart = found.pending.filter { report.refusedSettings?.names.contains($0) != true }
         report.standbyCapacity = found.standbyCapacity
+        report.archives = found.archives && !facts.isRecovering
         report.isBelowRequirements = found.unmet != nil
         report.hasDrifted = tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted
         let pause =

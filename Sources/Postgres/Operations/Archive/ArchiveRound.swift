@@ -1,9 +1,69 @@
+internal import Consensus
+internal import Platform
 internal import Supervision
 
+/// Archives what former primaries did not, and finds how far the archive is complete
+/// (docs/internals/postgres.md: Archiving).
 struct ArchiveRound {
     let plan: ArchivePlan
+    /// No further file is begun after this time.
+    var length = Duration.seconds(10)
+    /// An archiver that spends this long on one file hangs.
+    var patience = Duration.seconds(60)
 
     func run(in context: OperationContext) throws -> ArchiveOutcome {
-        throw PostgresError.refused("archiving", "not built")
+        let session = try context.openSession()
+        let primary = try ArchivingPrimary(session, in: context)
+        var memory = context.verified.archiveMemory(of: primary.subject)
+        let own = try OwnWAL(primary: primary, context: context).survey(&memory, patience: patience)
+        var backlog = ArchiveBacklog(primary: primary, own: own, context: context, memory: memory)
+        try backlog.work(from: plan.from, until: Deadline.after(length))
+        // Only now, because what is settled as missing must also be reported.
+        context.verified.note(backlog.memory)
+
+        let bytes = primary.inherited.segmentBytes
+        let upTo = min(LSN(own.firstUnarchived * bytes), backlog.firstOpen ?? primary.written)
+        let isBusy = own.isWaiting || backlog.hasWorkLeft
+        var outcome = ArchiveOutcome(
+            upTo: max(upTo, min(plan.from ?? .zero, primary.written)),
+            nextAt: isBusy ? primary.written : LSN((primary.segment + 1) * bytes))
+        outcome.failure = backlog.failure ?? own.failure
+        outcome.missing = backlog.gap
+        return outcome
+    }
+}
+
+/// What a round needs to know of the primary, as of its beginning.
+struct ArchivingPrimary {
+    let archiver: Archiver
+    let subject: ArchiveMemory.Subject
+    let inherited: InheritedWAL
+    let written: LSN
+    /// Where the hold on WAL begins.
+    let held: LSN?
+
+    /// The number of the segment that is being written.
+    var segment: UInt64 { written.bytes / inherited.segmentBytes }
+
+    init(_ session: Session, in context: OperationContext) throws {
+        let row = try session.query(
+            """
+            select lsn, left(pg_walfile_name(lsn), 8), pg_size_bytes(current_setting('wal_segment_size')),
+                   current_setting('archive_command'), coalesce(current_setting('archive_library', true), ''),
+                   (select restart_lsn from pg_replication_slots where slot_name = $1)
+            from pg_current_wal_flush_lsn() lsn where current_setting('archive_mode') <> 'off'
+            """, [ArchiveSlot.name], until: context.deadline
+        ).first
+        guard let row, let written = row[0].flatMap({ LSN($0) }),
+            let timeline = row[1].flatMap({ Timeline($0, radix: 16) }),
+            let bytes = row[2].flatMap({ UInt64($0) }), let command = row[3], let library = row[4],
+            !library.isEmpty || !ArchiveCommand.doesNothing(command)
+        else { throw PostgresError.refused("archiving", "Postgres has no archive") }
+        archiver = Archiver(context: context, session: session)
+        subject = ArchiveMemory.Subject(timeline: timeline, command: command, library: library)
+        let history = context.wal.history(timeline) ?? TimelineHistory(parsing: "")
+        inherited = InheritedWAL(timeline: timeline, history: history, segmentBytes: bytes)
+        self.written = written
+        held = row[5].flatMap { LSN($0) }
     }
 }

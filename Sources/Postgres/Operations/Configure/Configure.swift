@@ -75,7 +75,7 @@ struct Configure {
         let syncStandbys = ManagedSettings.syncStandbys(configuration.synchronousStandbys)
         let before = try SyncStandbysInForce(session, until: context.deadline)
         let reload = SettingsReload(context: context)
-        let reset = try reload.resetAutomaticSettings(session)
+        let reset = try reload.resetAutomaticSettings(session, configuration)
         if try context.settings.write(configuration) || reset || before.syncStandbys != syncStandbys {
             _ = try session.query("select pg_reload_conf()", until: context.deadline)
         }

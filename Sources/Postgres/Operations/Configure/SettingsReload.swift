@@ -9,12 +9,14 @@ struct SettingsReload {
     private static let reloadTimeout = Duration.seconds(3)
 
     /// Resets managed keys that ALTER SYSTEM has set, because it overrides every file.
-    func resetAutomaticSettings(_ session: Session) throws -> Bool {
+    func resetAutomaticSettings(_ session: Session, _ configuration: ManagedConfiguration) throws -> Bool {
         let rows = try session.query(
             """
             select distinct lower(name) from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
             """, until: context.deadline)
-        let keys = rows.cells.compactMap { $0[0] }.filter(context.settings.manages).sorted()
+        let keys = rows.cells.compactMap { $0[0] }.filter {
+            context.settings.manages($0, under: configuration)
+        }.sorted()
         if keys.isEmpty { return false }
         try resetAutomatic(keys, session)
         noteRemoved(keys)
@@ -26,7 +28,7 @@ struct SettingsReload {
         let question = "select current_setting('allow_alter_system', true)"
         if try session.query(question, until: context.deadline).value == "off" {
             // Postgres then refuses to write the file, so the agent edits it.
-            _ = try context.settings.cleanAutomaticFile(of: keys)
+            _ = try context.settings.cleanAutomaticFile(of: keys.contains)
             return
         }
         for key in keys { _ = try session.query("alter system reset \(key)", until: context.deadline) }

@@ -43,7 +43,7 @@ struct SyncCommit {
             ? .asFilesSay : try commitLevel(configuration, session)
         let level = try isRising(to: wanted) ? .rising : wanted
         let mustReload =
-            try SettingsReload(context: context).resetAutomaticSettings(session) || isShared
+            try SettingsReload(context: context).resetAutomaticSettings(session, configuration) || isShared
             || level == .rising
         var current = before.syncStandbys
         if !syncStandbys.isEmpty, !(isProven && !current.isEmpty) {

@@ -17,13 +17,14 @@ struct PhysicalSlots {
         var keepsRows: Bool
     }
 
-    /// Makes exactly the wanted slots exist, each with WAL reserved, and drops our other slots.
+    /// Makes exactly the wanted slots exist, each with WAL reserved, and drops our other slots. The hold
+    /// for the archive goes with the last other member, because no round would advance it any more.
     func bringSlots(_ session: Session, _ wanted: [String]) throws {
         var present: Set<String> = []
         for slot in try ownSlots(session) {
             if wanted.contains(slot.name), !slot.isLost {
                 present.insert(slot.name)
-            } else {
+            } else if slot.name != ArchiveSlot.name || wanted.isEmpty {
                 try drop(session, slot)
             }
         }

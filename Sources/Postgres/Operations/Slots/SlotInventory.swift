@@ -62,7 +62,7 @@ struct SlotInventory {
 
     /// Segment names have a fixed length, so without the timeline the least name is the oldest. Recycled
     /// segments have later names.
-    private func oldestWAL(_ session: Session) throws -> LSN? {
+    func oldestWAL(_ session: Session) throws -> LSN? {
         let row = try session.query(
             """
             select min(substr(name, 9)), pg_size_bytes(current_setting('wal_segment_size'))

@@ -8,11 +8,14 @@ struct TendSlots {
     /// Advances slots that nobody streams from, and recreates those that lost their WAL.
     ///
     /// - Parameter found: the slots that exist afterwards, also when the round failed in part.
-    func run(in context: OperationContext, found: inout SlotReport?) throws {
+    func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
         let session = try Roles(context: context).openMendingSession(context.verified.credentials)
         try PhysicalSlots(context: context).tendPhysical(session, care.physical)
         let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
         var failure: (any Error)?
+        if let hold = care.archiveHold {
+            tend(hold, ArchiveSlot(context: context, session: session), isStandby, &hasLostHold)
+        }
         do {
             SlotSettings(context: context).tendSlotSettings(
                 session, standbys: isStandby ? nil : care.standbys)
@@ -27,5 +30,14 @@ struct TendSlots {
         } catch { failure = error }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
         if let failure { throw failure }
+    }
+
+    /// The other slots are tended also when none is free for the hold.
+    private func tend(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
+        var trouble: String?
+        do { try slot.tend(hold, isStandby: isStandby, isLost: &isLost) } catch {
+            trouble = "WAL that is not archived yet can't be kept on this member: \(error)"
+        }
+        if slot.context.verified.isNews(ArchiveSlot.name, trouble), let trouble { slot.context.note(trouble) }
     }
 }

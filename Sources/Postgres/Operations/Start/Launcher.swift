@@ -15,7 +15,9 @@ struct Launcher {
         try settleFiles()
         try TLSInstaller(context: context).prepareStart(configuration)
         _ = try context.settings.write(configuration)
-        let removed = try context.settings.cleanAutomaticFile()
+        let removed = try context.settings.cleanAutomaticFile {
+            context.settings.manages($0, under: configuration)
+        }
         if !removed.isEmpty { SettingsReload(context: context).noteRemoved(removed) }
         if !Files.isDirectory(instance.socketDirectory) { try Files.makeDirectory(instance.socketDirectory) }
     }

@@ -35,7 +35,7 @@ struct StartStandby {
         }
         if !control.wasRecovering {
             try SlotLoading(context: context).adoptOwnSlots()
-            Archive(context: context).archiveRest()
+            ArchiveRest(context: context).noteLeftovers()
         }
         try SlotLoading(context: context).prepareSlotCopies()
         try Launcher(context: context).start(after: control)

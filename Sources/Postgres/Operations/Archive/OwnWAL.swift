@@ -1,0 +1,64 @@
+internal import Consensus
+internal import Platform
+internal import Supervision
+
+/// Finds how far Postgres' archiver has got with the WAL of the primary's own timeline.
+struct OwnWAL {
+    struct Survey {
+        /// The number of the first segment of this timeline that is not archived.
+        var firstUnarchived: UInt64
+        /// The files of all timelines that wait for the archiver.
+        var ready: [String]
+        var failure: String?
+        /// The file of another timeline that the archiver fails on. The archive may have it already.
+        var blocker: String?
+
+        var isWaiting: Bool { !ready.isEmpty }
+    }
+
+    let primary: ArchivingPrimary
+    let context: OperationContext
+
+    func survey(_ memory: inout ArchiveMemory, patience: Duration) throws -> Survey {
+        let marks = ArchiveMarks(context.wal)
+        var survey = Survey(firstUnarchived: try firstUnarchived(marks), ready: try marks.ready())
+        let failures = try primary.archiver.failures()
+        let isInherited = failures.lastFile.map(primary.inherited.includes) ?? false
+        memory.saw(failures, isOnOwnFile: !isInherited)
+        let before = memory.head
+        memory.head = survey.ready.first.map {
+            ($0, $0 == before?.name ? before?.since ?? 0 : BootClock.now())
+        }
+        guard let head = memory.head else { return survey }
+        if let name = failures.lastFile, survey.ready.contains(name) {
+            let means = primary.subject.library.isEmpty ? "archive_command" : "archive_library"
+            survey.failure = "\(means) fails on \(name): the server log says why"
+            if isInherited { survey.blocker = name }
+        } else if BootClock.now() - head.since >= patience.nanoseconds {
+            survey.failure = "\(head.name) has been waiting for \(patience) or more: the archive hangs"
+        }
+        // An archiver that has given up would sleep for a minute.
+        if head.name == before?.name { try primary.archiver.wake() }
+        return survey
+    }
+
+    /// Postgres removes a segment only when it is archived, so one that is gone counts as archived.
+    private func firstUnarchived(_ marks: ArchiveMarks) throws -> UInt64 {
+        var first = primary.segment
+        for name in try Files.list(context.wal.path) {
+            guard let segment = WALNames.segment(name, segmentBytes: primary.inherited.segmentBytes),
+                segment.timeline == primary.subject.timeline, segment.number < primary.segment,
+                !marks.isDone(name)
+            else { continue }
+            // The archiver and a checkpoint may be at work, so the marks are read in the order of their life.
+            if !marks.isReady(name) {
+                if marks.isDone(name) || !Files.exists("\(context.wal.path)/\(name)") { continue }
+                // A crash came between the segment's end and its mark, or archiving was off. Postgres would
+                // make up for that only when it wants to remove the segment, which the hold prevents.
+                try marks.markReady(name)
+            }
+            first = min(first, segment.number)
+        }
+        return first
+    }
+}

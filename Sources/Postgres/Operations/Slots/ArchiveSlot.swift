@@ -1,0 +1,46 @@
+internal import Consensus
+internal import Platform
+internal import Supervision
+
+/// The slot by which a member keeps the WAL that the archive may lack (docs/internals/postgres.md: Archiving).
+struct ArchiveSlot {
+    let context: OperationContext
+    let session: Session
+
+    /// The slot of a member always ends in a hash, so no member's is called so.
+    static let name = "matriarch_archive"
+
+    /// - Parameter isLost: set when Postgres has removed WAL that the slot was to keep.
+    func tend(_ hold: ArchiveHold, isStandby: Bool, isLost: inout Bool) throws {
+        let status = try query(
+            "select coalesce(wal_status, '') from pg_replication_slots where slot_name = $1")
+        if status != nil, status == "lost" || hold == .release {
+            _ = try query("select pg_drop_replication_slot($1)")
+        }
+        guard case .keep(let from) = hold else { return }
+        // A primary keeps its own unarchived WAL without a slot.
+        if status == "lost" { isLost = try isStandby || !hasWAL(at: from) }
+        if status == nil || status == "lost" {
+            _ = try query("select pg_create_physical_replication_slot($1, true)")
+        }
+        guard let from else { return }
+        let end = isStandby ? "pg_last_wal_replay_lsn()" : "pg_current_wal_flush_lsn()"
+        _ = try query(
+            """
+            select pg_replication_slot_advance(slot_name, goal)
+            from pg_replication_slots, least($2::pg_lsn, \(end)) goal
+            where slot_name = $1 and restart_lsn < goal
+            """, from.description)
+    }
+
+    private func hasWAL(at lsn: LSN?) throws -> Bool {
+        guard let lsn, let oldest = try SlotInventory(context: context).oldestWAL(session) else {
+            return false
+        }
+        return oldest <= lsn
+    }
+
+    private func query(_ statement: String, _ values: String...) throws -> String? {
+        try session.query(statement, [Self.name] + values, until: context.deadline).value
+    }
+}
