@@ -114,7 +114,7 @@ import Testing
                     cp \(names[2]) \(names[1]); truncate -s 100000 \(names[2])
                     """)
                 let first = try b.round(from: from)
-                #expect(first.missing?.contains("lacks \(names[0])") == true, "\(first)")
+                #expect(first.missing?.contains("no member has \(names[0])") == true, "\(first)")
                 #expect(first.missing?.contains("other bytes for \(names[1])") == true, "\(first)")
                 #expect(first.failure?.contains(names[2]) == true, "\(first)")
                 #expect(WALNames.segment(first.upTo, timeline: 1, segmentBytes: 1 << 24) == names[2])
@@ -122,6 +122,37 @@ import Testing
                 try Files.removeDurably("\(stage.place)/\(names[2])")
                 #expect(try b.archiveAll(from: from) == [])
                 try b.shell("cmp pg_wal/\(names[2]) \(stage.place)/\(names[2])")
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func whatThePrimaryLacksComesFromAMemberThatFollowsIt() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let stage = try ArchiveStage(.guarded)
+                let (a, b, c) = (stage.first, try stage.standby("b"), try stage.standby("c"))
+                try a.fillSegment()
+                let from = try a.position
+                try stage.close()
+                let name = try a.fillSegment()
+                try a.fillSegment()
+                b.slots = [c.member.slotName]
+                try c.catchUp(with: a)
+                try c.perform(.freeze)
+                try b.takeOver(from: a, as: 2)
+                try b.sql("checkpoint")
+                try b.shell("rm pg_wal/\(name)")
+                try stage.open()
+                let plan = ArchivePlan(from: from, siblings: [b.upstream(c, timeline: 2, valid: false)])
+                let early = try #require(b.attempt(.archive(plan)).archive)
+                #expect(early.missing == nil && early.upTo == from && !stage.has(name))
+                try c.perform(.follow(c.upstream(b, timeline: 2)))
+                _ = try waitFor("it is fetched") {
+                    let outcome = try #require(b.attempt(.archive(plan)).archive)
+                    #expect(outcome.missing == nil)
+                    return outcome.upTo > from ? true : nil
+                }
+                try a.shell("cmp pg_wal/\(name) \(stage.place)/\(name)")
             }
         }
     }

@@ -55,7 +55,7 @@ struct SourcePassword {
     }
 
     /// A source that accepts no login keeps the newest password, and the operation reports its error.
-    private func settled(_ source: Upstream) -> Upstream {
+    func settled(_ source: Upstream) -> Upstream {
         guard !source.formerPasswords.isEmpty, let password = try? accepted(by: source) else { return source }
         var source = source
         source.password = password

@@ -10,6 +10,7 @@ struct WALFetcher {
     let sources: [Upstream]
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
+    var cancellation: Cancellation?
 
     /// How many segments one rewind may fetch before a clone is the shorter way.
     static let limit = 256
@@ -28,7 +29,7 @@ struct WALFetcher {
                     continue
                 }
                 return try Files.replaceDurably("\(wal.path)/\(name)", bytes)
-            } catch let error as PostgresError {
+            } catch let error as PostgresError where error.kind != .cancelled {
                 reasons.append("\(source.member): \(error)")
             }
         }
@@ -67,6 +68,7 @@ struct WALFetcher {
                 "select pg_read_binary_file($1, $2, $3, false)",
                 ["pg_wal/" + name, String(bytes.count), String(Self.pieceBytes)],
                 until: Deadline.after(Self.timeout))
+            try cancellation?.check("fetching \(name)")
             guard let piece, !piece.isEmpty else { break }
             bytes += piece
         }

@@ -13,16 +13,22 @@ struct ArchiveBacklog {
     private(set) var firstOpen: LSN?
     /// Another round would get further at once.
     private(set) var hasWorkLeft = false
+    private var others: SiblingWAL
     private var failures: [String] = []
     private var missing: [String] = []
     private var differing: [String] = []
 
     /// A round gives up on an archive that has failed so often.
     private static let mostFailures = 3
+    private static let siblingPatience = Duration.seconds(60)
     private static let longestFileLimit = Duration.seconds(960)
 
-    init(primary: ArchivingPrimary, own: OwnWAL.Survey, context: OperationContext, memory: ArchiveMemory) {
+    init(
+        _ primary: ArchivingPrimary, _ own: OwnWAL.Survey, siblings: [Upstream], memory: ArchiveMemory,
+        in context: OperationContext
+    ) {
         (self.primary, self.own, self.context, self.memory) = (primary, own, context, memory)
+        others = SiblingWAL(siblings, of: primary, in: context)
     }
 
     private var marks: ArchiveMarks { ArchiveMarks(context.wal) }
@@ -42,17 +48,13 @@ struct ArchiveBacklog {
                 ? names[0] : "\(names.count) WAL files from \(names[0]) to \(names[names.count - 1])"
         }
         var parts: [String] = []
-        if !missing.isEmpty { parts.append("the primary lacks \(list(missing)), which may not be archived") }
+        if !missing.isEmpty { parts.append("no member has \(list(missing)), which the archive may lack") }
         if !differing.isEmpty { parts.append("the archive has other bytes for \(list(differing))") }
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"
     }
 
     mutating func work(from known: LSN?, until end: Int64) throws {
-        let bytes = inherited.segmentBytes
-        let marked = own.ready.compactMap { WALNames.segment($0, segmentBytes: bytes) }.map {
-            LSN($0.number * bytes)
-        }
-        let start = known ?? ([primary.held ?? inherited.fork] + marked).min() ?? inherited.fork
+        let start = known ?? localStart
         // Older history files are missing if the archive began later than they did. Where the archive can be
         // asked, that is cheap to mend.
         let canLook = command?.canLook == true
@@ -75,6 +77,14 @@ struct ArchiveBacklog {
             let begin = max(file.begin, start)
             firstOpen = min(firstOpen ?? begin, begin)
         }
+    }
+
+    /// Where to begin when no member knows how far the archive is complete.
+    private var localStart: LSN {
+        let bytes = inherited.segmentBytes
+        let marked = own.ready.compactMap { WALNames.segment($0, segmentBytes: bytes) }
+        let start = primary.held ?? inherited.oldest(in: context.wal)
+        return marked.reduce(start) { min($0, LSN($1.number * bytes)) }
     }
 
     /// Takes from the archiver what it fails on and need not archive: marks that a rewind has copied or an
@@ -120,9 +130,8 @@ struct ArchiveBacklog {
 
     private mutating func offer(_ file: InheritedWAL.File) throws -> Bool {
         let (name, path) = (file.name, "\(context.wal.path)/\(file.name)")
-        guard Files.exists(path) else {
-            missing.append(name)
-            return true
+        guard try Files.exists(path) || (file.kind == .segment && others.fetch(name)) else {
+            return giveUp(on: file)
         }
         // A failing archiver takes nothing, and a refusal during an outage says nothing.
         if own.failure != nil, command?.canLook != true { return false }
@@ -133,8 +142,8 @@ struct ArchiveBacklog {
         }
         // Postgres may have recycled the file while it was being read.
         guard Files.exists(path) else {
-            missing.append(name)
-            return true
+            hasWorkLeft = true
+            return false
         }
         switch verdict {
         case .archived: break
@@ -147,6 +156,18 @@ struct ArchiveBacklog {
             return false
         }
         try marks.markDone(name)
+        return true
+    }
+
+    /// - Returns: false while another member may still bring the file.
+    private mutating func giveUp(on file: InheritedWAL.File) -> Bool {
+        let end = memory.siblingsAwaitedUntil ?? Deadline.after(Self.siblingPatience)
+        memory.siblingsAwaitedUntil = end
+        guard file.kind != .segment || others.siblings.isEmpty || Deadline.isPast(end) else {
+            hasWorkLeft = true
+            return false
+        }
+        missing.append(file.name)
         return true
     }
 

@@ -1,5 +1,5 @@
-internal import Glibc
 internal import Consensus
+internal import Glibc
 internal import Platform
 
 /// What became of a WAL file that was offered to the archive.
@@ -91,12 +91,13 @@ struct ArchiveCommand {
         guard let call = text.firstMatch(of: #/(pgbackrest[^&|;]*\s)archive-push(\s[^&|;>]*)/#) else {
             return nil
         }
-        let asynchronous = #/\s--(no-)?archive-async\S*/#
-        let ofPush = #/\s--(no-)?(compress|archive-(async|push|header|mode|check))\S*/#
+        let asynchronous = #/\s--(?:(?:no-)?archive-async\S*|spool-path[=\s]\S+)/#
+        let ofPush = #/\s--(?:compress-\w+[=\s]|(?:no-)?(?:compress|archive-(?:push|header|mode|check)))\S*/#
         let (before, after) = (text[..<call.range.lowerBound], text[call.range.upperBound...])
         let push = String(call.0).replacing(asynchronous, with: "")
             .replacing(#/\sarchive-push\s/#, with: " archive-push --no-archive-async ")
-        let get = "\(call.1)archive-get\(call.2)".replacing(ofPush, with: "")
+        let options = "\(call.1)archive-get\(call.2)".replacing(asynchronous, with: "")
+        let get = options.replacing(ofPush, with: "")
             .replacing(#/"%p"|'%p'|\S*%p/#, with: "%f \(Self.fetched)")
         return ("\(before)\(push)\(after)", "\(before)\(get)")
     }

@@ -23,6 +23,8 @@ struct ArchiveMarks {
     /// Does nothing where the archiver was quicker.
     func markDone(_ name: String) throws { _ = try move("\(name).ready", to: "\(name).done") }
 
+    func addDone(_ name: String) throws { _ = try Files.append("\(path)/\(name).done", []) }
+
     func markReady(_ name: String) throws {
         if try move("\(name).done", to: "\(name).ready") || isReady(name) { return }
         _ = try Files.append("\(path)/\(name).ready", [])

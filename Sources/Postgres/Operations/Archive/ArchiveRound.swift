@@ -16,7 +16,7 @@ struct ArchiveRound {
         let primary = try ArchivingPrimary(session, in: context)
         var memory = context.verified.archiveMemory(of: primary.subject)
         let own = try OwnWAL(primary: primary, context: context).survey(&memory, patience: patience)
-        var backlog = ArchiveBacklog(primary: primary, own: own, context: context, memory: memory)
+        var backlog = ArchiveBacklog(primary, own, siblings: plan.siblings, memory: memory, in: context)
         try backlog.work(from: plan.from, until: Deadline.after(length))
         // Only now, because what is settled as missing must also be reported.
         context.verified.note(backlog.memory)
@@ -38,6 +38,7 @@ struct ArchivingPrimary {
     let archiver: Archiver
     let subject: ArchiveMemory.Subject
     let inherited: InheritedWAL
+    let systemIdentifier: UInt64
     let written: LSN
     /// Where the hold on WAL begins.
     let held: LSN?
@@ -50,20 +51,22 @@ struct ArchivingPrimary {
             """
             select lsn, left(pg_walfile_name(lsn), 8), pg_size_bytes(current_setting('wal_segment_size')),
                    current_setting('archive_command'), coalesce(current_setting('archive_library', true), ''),
-                   (select restart_lsn from pg_replication_slots where slot_name = $1)
+                   (select restart_lsn from pg_replication_slots where slot_name = $1),
+                   (select system_identifier from pg_control_system())
             from pg_current_wal_flush_lsn() lsn where current_setting('archive_mode') <> 'off'
             """, [ArchiveSlot.name], until: context.deadline
         ).first
         guard let row, let written = row[0].flatMap({ LSN($0) }),
             let timeline = row[1].flatMap({ Timeline($0, radix: 16) }),
             let bytes = row[2].flatMap({ UInt64($0) }), let command = row[3], let library = row[4],
+            let system = row[6].flatMap({ Int64($0) }),
             !library.isEmpty || !ArchiveCommand.doesNothing(command)
         else { throw PostgresError.refused("archiving", "Postgres has no archive") }
         archiver = Archiver(context: context, session: session)
         subject = ArchiveMemory.Subject(timeline: timeline, command: command, library: library)
         let history = context.wal.history(timeline) ?? TimelineHistory(parsing: "")
         inherited = InheritedWAL(timeline: timeline, history: history, segmentBytes: bytes)
-        self.written = written
+        (self.written, systemIdentifier) = (written, UInt64(bitPattern: system))
         held = row[5].flatMap { LSN($0) }
     }
 }

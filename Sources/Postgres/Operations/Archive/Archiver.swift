@@ -1,5 +1,5 @@
-internal import Glibc
 internal import Consensus
+internal import Glibc
 internal import Platform
 
 /// Postgres' own archiver process, on a running primary.

@@ -24,12 +24,25 @@ struct InheritedWAL {
 
     /// Oldest first.
     func segments(from start: LSN) -> [File] {
-        stride(from: start.bytes / segmentBytes, to: fork.bytes / segmentBytes, by: 1).map { number in
-            let owner = history.timeline(of: number, segmentBytes: segmentBytes, newest: timeline)
-            let begin = LSN(number * segmentBytes)
-            let name = WALNames.segment(begin, timeline: owner, segmentBytes: segmentBytes)
-            return File(name: name, kind: .segment, begin: begin)
+        stride(from: start.bytes / segmentBytes, to: fork.bytes / segmentBytes, by: 1).map(segment)
+    }
+
+    private func segment(_ number: UInt64) -> File {
+        let owner = history.timeline(of: number, segmentBytes: segmentBytes, newest: timeline)
+        let begin = LSN(number * segmentBytes)
+        let name = WALNames.segment(begin, timeline: owner, segmentBytes: segmentBytes)
+        return File(name: name, kind: .segment, begin: begin)
+    }
+
+    /// Where the segments begin that `pg_wal` has without a break up to the fork.
+    func oldest(in wal: WALDirectory) -> LSN {
+        var start = fork
+        while start.bytes >= segmentBytes, case let before = segment(start.bytes / segmentBytes - 1),
+            Files.exists("\(wal.path)/\(before.name)")
+        {
+            start = before.begin
         }
+        return start
     }
 
     /// Newest first, beginning with the primary's own. So a placeholder follows a real file with a higher
