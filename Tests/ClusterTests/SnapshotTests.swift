@@ -70,6 +70,24 @@ extension RealPostgres {
             #expect(try Session(node.entrance, within: .seconds(10)).value("select number from far") == "42")
         }
 
+        @Test("A cluster is replaced on its own machine by a copy that was recovered by hand")
+        func byHand() throws {
+            let story = try SnapshotStory(nodes: 1)
+            defer { story.end() }
+            let node = story.primary
+            let copy = try story.copy(node, to: node, withState: false)
+            try node.stop()
+            try story.origin.machine.write("hot_standby = off\n", to: copy.directory + "/matriarch.conf")
+            try Files.removeDurably(copy.directory + "/postmaster.pid")
+            let recover = ["sh", "-c", "\"$0\"/postgres --single -D \"$1\" postgres < /dev/null"]
+            try Tool.run(story.origin.machine.asPostgres + recover + [node.postgresBin, copy.directory])
+            try node.eraseData()
+            for slot in ["state.a", "state.b"] { try Files.removeDurably("\(node.stateDirectory)/\(slot)") }
+            let said = try node.order("adopt", copy.directory).output
+            #expect(said.contains("if the origin still runs"), "\(said)")
+            try story.begin(story.origin, with: copy)
+        }
+
         @Test("An adoption that is killed again and again ends when it is repeated")
         func killed() throws {
             let story = try SnapshotStory(nodes: 2)
@@ -77,7 +95,10 @@ extension RealPostgres {
             try story.furnish()
             let herd = try story.newHerd(spares: 0)
             let node = herd.nodes[0]
-            let copy = try story.copy(story.standby, to: node, withState: true)
+            // A standby whose last checkpoint is on another timeline than the end of its WAL.
+            try story.primary.order("switchover")
+            try story.origin.until(.replica(story.primary.name), within: Arena.patience)
+            let copy = try story.copy(story.primary, to: node, withState: true)
             // In recovery, and when the control file and the WAL disagree.
             for (program, word) in [("postgres", "--single"), ("pg_resetwal", "-D")] {
                 let bin = "\(node.directory)/bin-\(program)"
