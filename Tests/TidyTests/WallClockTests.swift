@@ -11,6 +11,7 @@ import Testing
         "Sources/matriarchd/Startup/Configuration+Proof.swift": "the end of a certificate that is issued",
         "Sources/Control/AnswerLines.swift": "the date of an event",
         "Sources/Postgres/WAL/DivergedWAL.swift": "the date in a note for people",
+        "Sources/Postgres/Instance/Copy/SystemIdentifier.swift": "a new identifier, as initdb makes it",
         "Sources/matriarchd/Startup/Configuration+Node.swift": "the date of joining, in `status`",
         "Sources/HTTP/Page.swift": "the time at which a page was written",
         "Sources/matriarchd/Reporting/StatusPublisher.swift": "the dates in `status`",
