@@ -92,6 +92,6 @@ public struct RestoredCopy {
         let managed = ManagedSettings(instance: instance)
         let head = "# Written by matriarch restore.\ninclude_if_exists '\(ClusterSettingsFile.name)'\n"
         try Files.replace(managed.file, head + settings.map { "\($0) = \($1.asSettingValue)\n" }.joined())
-        _ = try managed.cleanAutomaticFile(of: settings.map(\.0))
+        _ = try managed.cleanAutomaticFile(of: settings.map(\.0).contains)
     }
 }
