@@ -32,6 +32,7 @@ public struct CatalogReport: Hashable, Codable, Sendable {
         (backups, spans, gaps) = (catalog.backups, catalog.spans, catalog.gaps)
         (gap, unfinished, archiveFailure) = (catalog.trouble, catalog.unfinished, archive?.failure)
         next = status.schedule.next(after: catalog, at: now).map { Next(type: $0.kind, time: $0.time) }
+        if gap != nil, let time = next?.time, time > now { next = Next(type: .differential, time: now) }
         overdue = status.schedule.overdue(catalog.record, at: now)
     }
 
