@@ -115,14 +115,18 @@ extension RealPostgres {
 
         @Test("A full repository is a clear error and an alarm; writes go on, and backups stay restorable")
         func repositoryFull() throws {
-            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
+            let herd = try Arena.makeHerd()
+            // The archive keeps its room, or pgBackRest would wait a minute for a segment. Nodes see only
+            // what was mounted before they started.
+            let backups = herd.repository + "/backup"
+            try Tool.run(["install", "-d", "-o", "postgres", "-g", "postgres", herd.repository, backups])
+            let disk = try SmallDisk(at: backups, kilobytes: 32 << 10)
+            defer { try? disk.remove() }
+            try Arena.trial(on: herd, once: .counted(2)) { herd, trial in
                 try herd.configureBackups(Herd.noSchedule)
                 let primary = try herd.primary()
                 let standby = herd.others(than: primary)[0]
                 try standby.order("backup", "create")
-                // The archive keeps its room, or pgBackRest would wait a minute for a segment.
-                let disk = try SmallDisk(at: herd.repository + "/backup", kilobytes: 32 << 10)
-                defer { try? disk.remove() }
                 try disk.fill()
                 let refusal = try standby.command("backup", "create", within: Arena.patience)
                 #expect(refusal.status == 1 && refusal.error.contains("No space left"), "\(refusal)")
