@@ -162,7 +162,8 @@ public struct PgBackRest: Sendable {
         while true {
             if let exit = child.wait(until: Deadline.after(.milliseconds(100)), onOutput: split) {
                 if exit.isSuccess { return child.captured(.output) }
-                let said = child.captured(.error) + "\n" + child.captured(.output)
+                let error = child.captured(.error)
+                let said = error.contains("ERROR:") ? error : error + "\n" + child.captured(.output)
                 throw BackupError(exit, said: withoutSecrets(said))
             }
             let isLate = Deadline.isPast(deadline)
