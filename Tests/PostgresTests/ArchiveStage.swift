@@ -1,4 +1,5 @@
 import Consensus
+import Lab
 import Platform
 import Supervision
 import TestSupport
@@ -26,6 +27,7 @@ struct ArchiveStage {
         first = try Instance("a")
         place = first.directory.file("archive")
         try Files.makeDirectory(place)
+        first.postgres.backupProgram = try Machine().pgBackRest
         try first.found()
         let copy = "test ! -f \(place)/%f && cp %p \(place)/%f"
         let wait = "while test -e \(place)/hangs; do sleep 0.1; done; "
@@ -63,6 +65,7 @@ struct ArchiveStage {
     func standby(_ name: String) throws -> Instance {
         let standby = try Instance(name)
         (standby.backup, standby.settings) = (first.backup, first.settings)
+        standby.postgres.backupProgram = first.postgres.backupProgram
         try standby.join(first)
         try standby.hold(.keep(from: nil))
         return standby

@@ -55,13 +55,12 @@ import Testing
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.opaque) } }
     }
 
-    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major == 15))
+    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major >= 15))
     func whatTwoPrimariesLeftIsArchivedByALibrary() async {
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.library) } }
     }
 
-    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major <= 15))
-    func whatTwoPrimariesLeftIsArchivedByPgBackRest() async {
+    @Test(.requiresPostgres) func whatTwoPrimariesLeftIsArchivedByPgBackRest() async {
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.pgBackRest) } }
     }
 

@@ -197,8 +197,8 @@ struct ManagedSettings {
         return true
     }
 
-    /// Gives postgresql.conf the `archive_command` of a new cluster, unless it has one. `archive_mode` stays on
-    /// until a restart when the backup policy goes, and Postgres would then keep all WAL.
+    /// Gives postgresql.conf the `archive_command` of a new cluster, unless it has one. `archive_mode` stays
+    /// on until a restart when the backup policy goes, and Postgres would then keep all WAL.
     private func provideIdleCommand() throws(SystemError) {
         let path = instance.data("postgresql.conf")
         let lines = try Self.lines(of: path)

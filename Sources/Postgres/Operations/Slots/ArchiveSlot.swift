@@ -2,7 +2,8 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The slot by which a member keeps the WAL that the archive may lack (docs/internals/postgres.md: Archiving).
+/// The slot by which a member keeps the WAL that the archive may lack
+/// (docs/internals/postgres.md: Archiving).
 struct ArchiveSlot {
     let context: OperationContext
     let session: Session
