@@ -1,0 +1,83 @@
+import FoundationEssentials
+import Glibc
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+/// A herd on loopback addresses, where tests can reach a restored copy on 127.0.0.1.
+struct RestoreStage {
+    let herd: Herd
+    /// The Postgres user may write here.
+    var shared: String { herd.directory + "/shared" }
+
+    init(nodes: Int, prepare: (Herd) throws -> Void = { _ in }) throws {
+        var options = Herd.Options(nodes: nodes, placement: .loopback, settings: ["lease_duration": "4s"])
+        if nodes == 1 { options.settings["bootstrap_expect"] = "1" }
+        herd = try Herd(options, programs: Programs(directory: BuiltPrograms.directory))
+        try prepare(herd)
+        try herd.start()
+        try herd.until(nodes > 2 ? herd.bearsALoss : herd.isWhole, within: Arena.patience)
+    }
+
+    /// Runs statements on the primary, and returns the last one's value.
+    @discardableResult
+    func sql(_ statements: String...) throws -> String {
+        let session = try Session(try herd.primary().database, within: .seconds(30))
+        return try statements.map { try session.value($0, within: .seconds(60)) ?? "" }.last ?? ""
+    }
+
+    /// A port that nothing listens on.
+    static func freePort() throws -> Int {
+        let socket = try Sockets.listen(on: try #require(SocketAddress(host: "127.0.0.1", port: 0)))
+        defer { close(socket) }
+        return Int(try #require(Sockets.localAddress(socket)?.port))
+    }
+
+    /// Restores a copy, hands it to `body` with its directory, and stops it.
+    @discardableResult
+    func withCopy(
+        on node: HerdNode, _ flags: [String], asRoot: Bool = false, _ body: (Session, String) throws -> Void
+    ) throws -> Tool.Outcome {
+        let port = try Self.freePort()
+        // Only root may write in the first.
+        let directory = (asRoot ? herd.directory : shared) + "/copy's \(port)"
+        let words = ["restore", "--directory", directory, "--port", "\(port)"] + flags
+        let direct = [herd.programs["matriarch"], "--config", node.configurationPath] + words
+        let outcome =
+            try asRoot
+            ? Tool.attempt(direct, within: .seconds(180)) : node.command(words, within: .seconds(180))
+        try #require(outcome.status == 0, "\(outcome.output)\(outcome.error)")
+        defer { #expect(throws: Never.self) { try control(directory, "stop", "-m", "immediate") } }
+        let door = Door(node: "copy", address: "127.0.0.1", port: port, password: node.database.password)
+        try body(try Session(door, within: .seconds(30)), directory)
+        return outcome
+    }
+
+    func control(_ directory: String, _ words: String...) throws {
+        let program = herd.nodes[0].postgresBin + "/pg_ctl"
+        try Tool.run(
+            herd.machine.asPostgres + [program, "-D", directory, "-l", shared + "/copy.log"] + words)
+    }
+
+    /// Expects a restore to fail with these words, and to leave nothing.
+    func expectRefusal(
+        _ flags: [String], saying words: String, status: Int32 = 1,
+        sourceLocation: SourceLocation = #_sourceLocation
+    ) throws {
+        let place = [("--directory", shared + "/refused/copy"), ("--port", "\(try Self.freePort())")]
+        let all = ["restore"] + flags + place.filter { !flags.contains($0.0) }.flatMap { [$0, $1] }
+        let node = try #require(herd.nodes.first { $0.agentPID != nil })
+        let outcome = try node.command(all, within: .seconds(180))
+        #expect(
+            outcome.status == status && outcome.error.contains(words), "\(outcome)",
+            sourceLocation: sourceLocation)
+        #expect(!Files.exists(shared + "/refused"), sourceLocation: sourceLocation)
+    }
+
+    /// The files below a directory of the repository whose names match a pattern of `find`.
+    func stored(in part: String, _ pattern: String) throws -> [String] {
+        try Tool.run(["find", "\(herd.repository)/\(part)", "-type", "f", "-name", pattern])
+            .split(separator: "\n").map(String.init).sorted()
+    }
+}
