@@ -91,6 +91,7 @@ struct RestoreCommand {
         repository.stanza = try stanza(in: repository, nameless)
         let tool = PgBackRest(instance, stanza: repository.stanza, directory: scratch)
         try tool.write(BackupPolicy(repository: repository, schedule: BackupSchedule()))
+        try checkPassphrase(of: repository, tool)
         try restore(request, from: RestoreSource(repository, of: nil), tool, destination, process)
     }
 
@@ -160,6 +161,19 @@ struct RestoreCommand {
         throw BackupError(
             "\(repository.location) holds \(names.joined(separator: ", ")): set cluster_name to one"
         )
+    }
+
+    /// `pgbackrest info` takes a wrong passphrase for a damaged file, and quotes it.
+    private func checkPassphrase(of repository: BackupRepository, _ tool: PgBackRest) throws {
+        do throws(BackupError) {
+            let file = "archive/\(repository.stanza)/archive.info"
+            let text = try tool.run(
+                ["repo-get", file], within: .seconds(120), isWanted: RestoreProcess.isWanted)
+            if !text.contains("[db") { throw BackupError("\(file) can't be read", status: 95) }
+        } catch {
+            // After other errors pgBackRest may still read the file's copy.
+            if error.status == 95 { throw error.explained(for: repository) }
+        }
     }
 
     // MARK: the work
