@@ -27,10 +27,9 @@ public struct RestoreMark: Hashable, Codable, Sendable {
             try session.query(statement, values, until: deadline + 2_000_000_000).first?.map { $0 ?? "" }
                 ?? []
         }
-        let now = try row(
-            "select pg_current_wal_insert_lsn(), (extract(epoch from clock_timestamp()) * 1000000)::bigint, "
-                + "(select failed_count from pg_stat_archiver)")
-        guard now.count == 3, let lsn = LSN(now[0]), let time = Int64(now[1]) else {
+        let time = RestoreTime.now.microseconds
+        let now = try row("select pg_current_wal_insert_lsn(), failed_count from pg_stat_archiver")
+        guard now.count == 2, let lsn = LSN(now[0]) else {
             throw BackupError("Postgres named no WAL position")
         }
         (self.lsn, self.time) = (lsn, time)
@@ -44,7 +43,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
         while !Files.exists(status + ".done"), Files.exists(file) {
             // The archiver tries three times before it rests.
             let fails =
-                try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[2]]) == ["t"]
+                try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[1]]) == ["t"]
             if fails || Deadline.isPast(deadline) {
                 let why = fails ? "archive_command fails" : "the archiver is behind"
                 failure = "the primary has not archived segment \(segment): \(why)"

@@ -58,11 +58,12 @@ public struct RestoredCopy {
                 ("unix_socket_directories", socketDirectory.map { "\"\($0)\"" } ?? ""),
                 ("unix_socket_permissions", "0700"),
             ])
-        // pg_ctl hands paths to a shell, so it gets relative ones.
+        // pg_ctl hands its arguments to a shell, and keeps them for a restart.
+        let environment = Self.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
         let starter = try ChildProcess.spawn(
             executable: controlProgram,
-            arguments: ["start", "-s", "-t", "600", "-D", ".", "-l", "server.log"],
-            environment: Self.environment, workingDirectory: instance.dataDirectory, standardOutput: .discard,
+            arguments: ["start", "-s", "-t", "600", "-l", "server.log"],
+            environment: environment, workingDirectory: instance.dataDirectory, standardOutput: .discard,
             standardError: .discard)
         guard starter.wait()?.isSuccess != true else { return }
         try stop()

@@ -172,7 +172,9 @@ struct RestoreCommand {
             if !text.contains("[db") { throw BackupError("\(file) can't be read", status: 95) }
         } catch {
             // After other errors pgBackRest may still read the file's copy.
-            if error.status == 95 { throw error.explained(for: repository) }
+            guard error.status == 95 else { return }
+            let advice = "give the passphrase that it was set up with, if any, by --passphrase-file"
+            throw BackupError("\(repository.location) can't be decrypted: \(advice)")
         }
     }
 
