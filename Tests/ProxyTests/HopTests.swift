@@ -161,6 +161,15 @@ struct HopTests {
         #expect(try refusal(through: last.address).contains("the header is for pg2, and this is pg3"))
     }
 
+    @Test func anAttemptThatTheHoldTimeCutsShortKeepsTheReason() throws {
+        let (impatient, other) = (try RunningProxy(holdSeconds: 1), try Backend())
+        try lead(impatient, to: other.address)
+        let client = try begin(at: impatient.port)
+        // Later attempts stay unanswered in the listener's queue.
+        try other.accept().close()
+        #expect(Packet.error(try client.receiveToEnd())["M"]?.contains("closed the connection") == true)
+    }
+
     @Test func aHeaderIsWorthlessOnAnotherConnection() throws {
         let header = HopHeader(
             client: .ipv4([127, 9, 0, 1], port: 7), node: "pg1", member: "pg2", epoch: 1, purpose: .writes)

@@ -268,7 +268,10 @@ final class Session {
         server = Endpoint(fd: fd)
         try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
         stage = .connecting
-        setTimer(min(BootClock.now() + Limit.connect, holdUntil ?? .max)) { session in
+        let limit = BootClock.now() + Limit.connect
+        setTimer(min(limit, holdUntil ?? .max)) { session in
+            // The end of the hold time says nothing of the server, and must not replace what is known of it.
+            if BootClock.now() < limit { return session.giveUpHolding() }
             let address = session.serverAddress.map { "\($0)" } ?? ""
             let text = "\(address): no answer within \(Limit.connect / 1_000_000_000) s"
             session.connectFailed("\(SystemError(call: "connect", code: ETIMEDOUT, detail: text))")
@@ -302,11 +305,10 @@ final class Session {
         }
         stage = .waiting
         worker.enqueue(self)
-        setTimer(holdUntil) { session in
-            let worker = session.worker
-            session.refuse(.nowhere(worker.purpose, worker.holdReason))
-        }
+        setTimer(holdUntil) { $0.giveUpHolding() }
     }
+
+    private func giveUpHolding() { refuse(.nowhere(worker.purpose, worker.holdReason)) }
 
     /// Resumes a hold that began in another worker or before a re-exec.
     func goOnHolding(until end: Int64) {
