@@ -199,22 +199,15 @@ struct InstallationTests {
     @Test("Who types the page on backups gets back a table that was dropped")
     func backup() throws {
         let herd = try herd()
-        let keeping = try Manual.blocks("backup", "WAL archiving")
-        for machine in herd.machines { try machine.type(keeping[0]) }
-        for block in keeping.dropFirst() { try herd.machines[0].type(block) }
-        try herd.machines[0].type("matriarch restart --rolling", within: .seconds(120))
-        try herd.waitUntilWhole()
-        let primary = try herd.primary()
-        for block in try Manual.blocks("backup", "Base backups") { try primary.type(block) }
+        let (primary, standby) = (try herd.primary(), try herd.standby())
+        for heading in ["Set backups up", "Take and list backups", "Test a restore"] {
+            for block in try Manual.blocks("backup", heading) { try standby.type(block, within: .seconds(120)) }
+        }
         _ = try ask(primary, "create table treasure as select 42 as number")
         let moment = try ask(primary, "select clock_timestamp()").filter { !$0.isNewline }
         _ = try ask(primary, "drop table treasure")
-        let blocks = try Manual.blocks("backup", "Point-in-time recovery")
-        for block in blocks {
-            let typed = block.replacing("2026-12-18 14:00:00+00", with: moment)
-            do { try primary.type(typed.replacing("base-2026-12-18", with: "base-*")) } catch {
-                throw LabError("\(error)\n\(try primary.attempt("cat /tmp/restore.log").output)")
-            }
+        for block in try Manual.blocks("backup", "Point-in-time recovery") {
+            try standby.type(block.replacing("2026-12-18 14:00", with: moment), within: .seconds(120))
         }
         #expect(try ask(primary, "select number from treasure") == "42\n")
     }
@@ -222,17 +215,16 @@ struct InstallationTests {
     @Test("Who goes on typing there gets back everything, in a new cluster of the same machines")
     func restoration() throws {
         let herd = try herd()
-        let machine = try #require(
-            herd.machines.first { try $0.attempt("test -e /var/backups/matriarch/restored").status == 0 })
-        _ = try ask(machine, "drop table treasure")
+        let machine = try herd.standby()
+        // This archives the table that came back.
+        try machine.type("matriarch backup verify", within: .seconds(120))
         let blocks = try Manual.blocks("backup", "Restore the whole cluster")
         for member in herd.machines { try member.type(blocks[0]) }
-        try machine.type(blocks[1])
+        try machine.type(blocks[1], within: .seconds(120))
         waitUntil("a cluster begins with it", every: .milliseconds(300)) {
             (try? herd.primary().name) == machine.name
         }
-        try machine.type(
-            "sed -i '/^bootstrap_expect = 1$/d; /^operator_password_file/d' /etc/matriarch/matriarch.conf")
+        try machine.type("sed -i '/^bootstrap_expect = 1$/d' /etc/matriarch/matriarch.conf")
         for other in herd.machines where other !== machine { try other.type("systemctl start matriarchd") }
         try herd.waitUntilWhole()
         #expect(try ask(machine, "select number from treasure") == "42\n")

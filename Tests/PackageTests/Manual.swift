@@ -10,7 +10,8 @@ enum Manual {
         ],
         "migrate": ["Adopt the data directory"],
         "backup": [
-            "WAL archiving", "Base backups", "Point-in-time recovery", "Restore the whole cluster",
+            "Set backups up", "Take and list backups", "Point-in-time recovery", "Restore the whole cluster",
+            "Test a restore",
         ],
         "parameters": ["Set a parameter on all members"],
         "services": ["Changing settings"],
