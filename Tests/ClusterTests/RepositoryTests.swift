@@ -87,8 +87,10 @@ extension RealPostgres {
                 ["--passphrase-file", try stage.file("other", "other\n")], "another passphrase")
             let set = try herd.nodes[0].command("config", "set", "archive_command=true")
             #expect(set.status == 1 && set.error.contains("backup configure --off"), "\(set)")
+            try herd.machine.makeDirectory(place + "/archive/matriarch-trial-left")
             // The same passphrase, saved in another way.
             try stage.configure(["--passphrase-file", try stage.file("phrase", "#open = 'sesame'")])
+            #expect(try Files.list(place + "/archive") == ["herd"])
             #expect(try stage.everythingTold().allSatisfy { !$0.contains("sesame") })
 
             try stage.configure(["--off"])

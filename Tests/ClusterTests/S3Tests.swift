@@ -65,7 +65,7 @@ extension RealPostgres {
             try Tool.run(stage.herd.machine.asPostgres + [node.postgresBin + "/pg_ctl", "-D", copy, "stop"])
         }
 
-        /// Has each call of pgBackRest add its arguments, priorities and environment to a file, and returns that.
+        /// Returns a file that gets the arguments, priorities and environment of each call of pgBackRest.
         private func recordCalls(_ herd: Herd) throws -> String {
             let (program, calls) = (herd.directory + "/shared/pgbackrest", herd.directory + "/shared/calls")
             let script = """

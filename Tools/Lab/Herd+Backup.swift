@@ -7,8 +7,8 @@ extension Machine {
             .map { "\($0)/matriarch-test/\(path)" }.first(where: FileManager.default.isExecutableFile)
     }
 
-    /// Debian 13's pgBackRest, where the chosen Postgres is too new for Debian 12's and scripts/pgbackrest has
-    /// run.
+    /// Debian 13's pgBackRest, where the chosen Postgres is too new for Debian 12's and
+    /// scripts/pgbackrest has run.
     var unpackedPgBackRest: String? {
         guard let major = try? PostgresInstallation.chosen().major, major > 15 else { return nil }
         return Machine.fetched("pgbackrest/pgbackrest")

@@ -45,10 +45,11 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         guard let host = next[Name.endpoint] else {
             throw BackupError("--s3-endpoint is missing: give a host such as s3.eu-west-1.amazonaws.com")
         }
-        // pgBackRest would otherwise have no way in, since `shared` keeps it from asking a metadata service.
+        // With the key type `shared`, pgBackRest asks no metadata service for them.
         guard next[Name.key] != nil, next[Name.keySecret] != nil else {
             throw BackupError(
-                "the S3 keys are missing: give --s3-key-file, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                "the S3 keys are missing: give --s3-key-file, or set AWS_ACCESS_KEY_ID and "
+                    + "AWS_SECRET_ACCESS_KEY"
             )
         }
         let defaults: [BackupRepository.Option] = [

@@ -44,8 +44,6 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     }
 
     static let stanzaPrefix = "matriarch-trial-"
-    /// The stanza of an older trial was left by an agent that died.
-    private static let longestSeconds: Int64 = 3600
 
     public var step = Step.look
     public let policy: BackupPolicy
@@ -62,7 +60,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     public init(_ policy: BackupPolicy) {
         self.policy = policy
-        stanza = "\(Self.stanzaPrefix)\(WallClock.now().seconds)-\(SecureRandom.key().prefix(8))"
+        stanza = Self.stanzaPrefix + SecureRandom.key().prefix(12)
     }
 
     private var repository: BackupRepository { policy.repository }
@@ -87,7 +85,10 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
                 try delete(stanza, bench)
                 RepositoryDirectory.removeIfEmpty(absent)
             case .keep:
-                try delete(stanza, bench)
+                // With those that an agent left when it died.
+                for name in try bench.allStanzas() where name.hasPrefix(Self.stanzaPrefix) {
+                    try delete(name, bench)
+                }
                 try create(repository.stanza, bench)
             case .confirm: try confirm(instance)
             }
@@ -121,9 +122,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func open(_ bench: PgBackRest) throws {
         try RepositoryDirectory(repository)?.make()
-        let found = try bench.allStanzas()
-        let trials = found.filter { $0.hasPrefix(Self.stanzaPrefix) }
-        if let other = found.first(where: { $0 != repository.stanza && !trials.contains($0) }) {
+        let found = try bench.stanzas()
+        if let other = found.first(where: { $0 != repository.stanza }) {
             throw foreign("(stanza \(other))")
         }
         // On a stanza that exists this only compares.
@@ -132,11 +132,6 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             // A full disk takes the directories, and refuses their files.
             Self.tidy("remove the stanza of a trial") { try delete(stanza, bench) }
             throw error
-        }
-        for name in trials {
-            let began = Int64(name.dropFirst(Self.stanzaPrefix.count).prefix(while: \.isNumber)) ?? .max
-            guard began < WallClock.now().seconds - Self.longestSeconds else { continue }
-            Self.tidy("remove the stanza of an earlier trial") { try delete(name, bench) }
         }
     }
 
@@ -173,7 +168,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func foreign(_ detail: String) -> BackupError {
         BackupError(
-            "it holds the backups of another cluster \(detail): give each cluster a directory or prefix of its own"
+            "it holds the backups of another cluster \(detail): give each cluster a directory or "
+                + "prefix of its own"
         )
     }
 
