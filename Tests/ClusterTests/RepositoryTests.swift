@@ -129,7 +129,6 @@ extension RealPostgres {
 
             try stage.ask("alter system set archive_mode = off")
             try node.order("restart")
-            try stage.ask("alter system reset archive_mode")
             #expect(try stage.configure(flags).contains("matriarch restart --rolling"))
             try node.order("restart", "--rolling")
             try stage.untilArchived(try stage.writeSegment())
