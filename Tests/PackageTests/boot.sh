@@ -11,6 +11,9 @@ exec unshare --mount --pid --fork --kill-child --uts --ipc --cgroup bash -euc '
 mount --bind proc/sys proc/sys
 mount -o remount,bind,ro proc/sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
+# All machines share this directory, as they would by NFS.
+mkdir -p "$room/../backups" var/backups/matriarch
+mount --bind "$room/../backups" var/backups/matriarch
 move_in
 exec env -i container=unshare PATH=/usr/sbin:/usr/bin:/sbin:/bin TERM=dumb /lib/systemd/systemd --log-target=journal \
     --show-status=0'

@@ -64,7 +64,7 @@ extension Node {
             record(.backup, .notice, "backups go to \(policy.repository.location) (asked by command)")
         case .found(let found, _):
             let before = document.backupRecord
-            if let newest = found.newest, newest != before?.newest {
+            if let newest = found.newest, newest.ended > before?.newest?.ended ?? 0 {
                 record(.backup, .notice, "backup \(newest.label) is complete")
             }
             if let gap = found.gap, before?.gap == nil { record(.archiveGap, .alarm, gap) }
