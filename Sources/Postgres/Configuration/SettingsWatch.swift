@@ -66,9 +66,8 @@ final class SettingsWatch {
             finding.archives = row[0] == "t" || !ArchiveCommand.doesNothing(row[1] ?? "")
         }
         finding.unread = try session.query(repeated: Self.unread, until: deadline).value
-        finding.standbyCapacity = try session.query(repeated: Self.capacity, until: deadline).value.flatMap {
-            Int($0)
-        }
+        let capacity = Self.capacity(besideSlots: finding.archives ? 2 : 1)
+        finding.standbyCapacity = try session.query(capacity, until: deadline).value.flatMap { Int($0) }
         last = (occasion, BootClock.now(), finding)
         return finding
     }
@@ -79,11 +78,13 @@ final class SettingsWatch {
         """
 
     /// A base backup takes two walsenders and a slot, and the hold for the archive another slot.
-    private static let capacity = """
+    private static func capacity(besideSlots reserved: Int) -> String {
+        """
         select least(current_setting('max_wal_senders')::int - 2,
-                     current_setting('max_replication_slots')::int - 2 - count(*))
+                     current_setting('max_replication_slots')::int - \(reserved) - count(*))
         from pg_replication_slots where not temporary and not starts_with(slot_name, 'matriarch_')
         """
+    }
 
     /// Whether a restart would bring what the files say, though the command line sets it now.
     private static func isAboveLeast(_ name: String, _ wanted: String?, running: Int) -> Bool {
