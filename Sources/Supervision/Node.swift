@@ -365,7 +365,8 @@ public struct Node: Sendable {
 
     private mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
         postgresReported(outcome.report)
-        let (error, succeeded) = (outcome.result.trouble, outcome.result == .done)
+        let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.trouble
+        let succeeded = outcome.result == .done
         guard let job = jobs.finished(id, error: error, at: now) else { return }
         if let error { record(.failed, .warning, "\(job.order.kind.activity) failed on \(me): \(error)") }
         switch job.order {

@@ -31,6 +31,12 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "account-step", type: AccountStep.self),
         Format(name: "account-progress", type: AccountProgress.self),
         Format(name: "account-outcome", type: AccountOutcome.self),
+        Format(name: "repository-trial", type: RepositoryTrial.self),
+        Format(name: "repository-outcome", type: RepositoryTrial.Outcome.self),
+        Format(name: "backup-ticket", type: BackupKeeper.Ticket.self),
+        Format(name: "backup-progress", type: BackupProgress.self),
+        Format(name: "restore-mark", type: RestoreMark.self),
+        Format(name: "verify-news", type: VerifyNews.self),
     ]
 
     var file: String { name + ".jsonl" }

@@ -25,6 +25,7 @@ SETUP = [
     Stage(
         "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
     ),
+    Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
         "Debian image",
@@ -60,6 +61,11 @@ SLOW_CLUSTERS = (
     "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
     "/OperatorRoleTests/requests",
 )
+BACKUP_FAULTS = (
+    "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
+    "/S3Tests/",
+)
+BACKUPS = ("^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
 CROWD = ("/CrowdTests/",)
@@ -95,7 +101,8 @@ WAITING = (*ON_POSTGRES, "^PeersTests", "^HTTPTests", "^ControlTests")
 SIMULATOR = ("^SimulatorTests",)
 # The longest searches of the simulators, and the suites that copy most: `make check` leaves them out.
 SWEEPS = (
-    "^PostgresTests.(OwnFile|WALPlace)Tests/",
+    "^PostgresTests.(OwnFile|WALPlace|Archive)Tests/",
+    "^SimulatorTests.ArchiveTests/aLoss",
     "AdversaryTests/",
     "HistoryTests/aHerdComesThrough",
     "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
@@ -139,11 +146,11 @@ CHECK = [
 ]
 
 
-def nemesis(name: str, minutes: int, seed: int) -> Stage:
+def nemesis(name: str, minutes: int, seed: int, flags: str = "") -> Stage:
     history = f".build/test-logs/nemesis-{seed}.jsonl"
     return Stage(
         name,
-        f".build/release/matriarch-nemesis --minutes {minutes} --seed {seed} --history {history}",
+        f".build/release/matriarch-nemesis --minutes {minutes} --seed {seed} --history {history} {flags}",
         after=("build programs", "tools"),
         share=3,
         isolated=True,
@@ -177,6 +184,7 @@ clusters = Stage(
         *FAILOVER_SLOTS,
         *EACH_MISCHIEF,
         *CROWD,
+        *BACKUP_FAULTS,
     ),
     after=ALL_BUILT,
 )
@@ -220,6 +228,11 @@ LONG = {
     "clusters": [regions, slow_clusters],
     "clients": [
         Stage("clients", tests=CLIENTS, after=(*ALL_BUILT, "vip-manager", "drivers"))
+    ],
+    "backups": [
+        nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),
+        Stage("backup faults", tests=BACKUP_FAULTS, after=(*ALL_BUILT, "seaweedfs")),
+        on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
     ],
     "14": whole_major(14),
     "16": [on_major(16, story)],

@@ -109,13 +109,6 @@ public struct Restore {
             try Files.removeTree("\(directory)/\(name)")
         }
     }
-
-    /// `22 MB`, `1.5 GB`.
-    public static func text(bytes: UInt64) -> String {
-        guard bytes >= 1 << 30 else { return "\((bytes + (1 << 19)) >> 20) MB" }
-        let tenths = ((bytes >> 20) * 10) >> 10
-        return "\(tenths / 10).\(tenths % 10) GB"
-    }
 }
 
 extension Restore {

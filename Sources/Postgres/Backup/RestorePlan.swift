@@ -68,8 +68,8 @@ public struct RestorePlan: Hashable, Sendable {
         let needed = bytes + min(start.behind(end) * 2, 1 << 30) + (32 << 20) + reserve
         let free = try Files.freeBytes(at: directory)
         guard free < needed else { return nil }
-        return "the restore needs \(Restore.text(bytes: needed)) in \(directory), where "
-            + "\(Restore.text(bytes: free)) are free"
+        return "the restore needs \(BackupText.size(needed)) in \(directory), where "
+            + "\(BackupText.size(free)) are free"
     }
 }
 

@@ -48,9 +48,10 @@ public struct RestoredCopy {
 
     /// Starts Postgres on 127.0.0.1, to outlive this process, and returns when it takes sessions.
     public func start(port: Int) throws {
+        // The method md5 uses SCRAM for every role that has such a password.
         let hba = instance.data("pg_hba.conf")
         try Files.replace(
-            hba, "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
+            hba, "local all all trust\nhost all all 127.0.0.1/32 md5\n")
         try Files.replace(instance.data("pg_ident.conf"), "")
         try write(
             isolation + (try paths()) + [

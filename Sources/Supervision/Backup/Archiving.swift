@@ -94,6 +94,11 @@ extension Node {
         archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
     }
 
+    /// A round that ends because the primary does has not failed.
+    func isArchiveRoundOvertaken(_ id: JobID) -> Bool {
+        jobs.archive?.id == id && (!isOpen || jobs.foreground != nil)
+    }
+
     mutating func concludeArchiveRound(_ outcome: PostgresOutcome) {
         guard let round = outcome.archive, writesAsPrimary, let timeline = view.primary?.timeline,
             outcome.report.position?.timeline == timeline

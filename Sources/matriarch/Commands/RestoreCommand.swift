@@ -205,7 +205,7 @@ struct RestoreCommand {
             isDryRun: conversation.invocation.has("dry-run"))
         conversation.tell(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
-                + "(\(Restore.text(bytes: plan.bytes))) "
+                + "(\(BackupText.size(plan.bytes))) "
                 + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
         if !receipt.isDryRun {
             let restore = Restore(
