@@ -22,6 +22,7 @@ extension CommandTable {
                 CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),
                 CommandFlag("dry-run", help: "only say what would be restored"),
+                CommandFlag("yes", help: "accepted for scripts; nothing is asked"),
             ] + repositoryFlags,
             isReadOnly: false, place: .agent,
             exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])

@@ -140,8 +140,7 @@ struct CommandTableTests {
         #expect(
             open == [
                 "status", "explain", "member list", "config show", "access show", "access check",
-                "certificate authority", "url",
-                "events", "doctor",
+                "certificate authority", "backup list", "url", "events", "doctor",
             ])
         #expect(CommandTable.all.allSatisfy { !$0.isReadOnly || $0.place == .agent })
     }

@@ -201,7 +201,9 @@ struct InstallationTests {
         let herd = try herd()
         let (primary, standby) = (try herd.primary(), try herd.standby())
         for heading in ["Set backups up", "Take and list backups", "Test a restore"] {
-            for block in try Manual.blocks("backup", heading) { try standby.type(block, within: .seconds(120)) }
+            for block in try Manual.blocks("backup", heading) {
+                try standby.type(block, within: .seconds(120))
+            }
         }
         _ = try ask(primary, "create table treasure as select 42 as number")
         let moment = try ask(primary, "select clock_timestamp()").filter { !$0.isNewline }

@@ -58,7 +58,9 @@ public struct ManualPage: Sendable {
         (blocks.flatMap(\.lines) + quotes).compactMap { line in
             let code = line.split(separator: " #", maxSplits: 1, omittingEmptySubsequences: false)[0]
             let first = code.prefix { $0 != "|" && $0 != ">" }
-            let words = first.split(separator: " ").map(String.init).drop { $0.contains("=") || $0 == "sudo" }
+            // Of a line that goes on, the first part is checked.
+            let words = first.matches(of: #/(?:'[^']*'|\S)+/#).map { String($0.0) }.filter { $0 != "\\" }
+                .drop { $0.contains("=") || $0 == "sudo" }
             guard let program = words.first, words.count > 1, programs.contains(program) else { return nil }
             return Array(words)
         }

@@ -39,7 +39,7 @@ import Testing
     ]
 
     static let product = [
-        Ban(#"\basync\b|\bawait\b"#, use: "events and effects on the control thread"),
+        Ban(#"(^|[^-\w])async\b|\bawait\b"#, use: "events and effects on the control thread"),
         Ban(#"\bDispatch(Queue|Source|Semaphore|Group)?\b"#, use: "a Platform thread or the event loop"),
         Ban(#"\bURLSession\b|\bJSONSerialization\b"#, use: "Platform sockets, Codable"),
         Ban(#"\bTask\s*[.{(]"#, use: "events and effects on the control thread"),

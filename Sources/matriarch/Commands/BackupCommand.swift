@@ -46,10 +46,6 @@ struct BackupCommand {
             Transcript.complain("matriarch: \(Conversation.unreadable)\n")
             return .refused
         }
-        // Any time after the command has returned must be one that this backup can restore.
-        if let ended = last.backup?.ended, WallClock.now().seconds == ended {
-            BootClock.sleep(nanoseconds: 1_000_000_000 - WallClock.now().nanoseconds)
-        }
         if invocation.wantsJSON { StandardOutput.say(jsonOf: last) }
         return .done
     }

@@ -111,7 +111,8 @@ final class BackupHandler {
             case .copying, .finishing: (ticket.isRenewed, heardAt) = (true, BootClock.now())
             }
             if let json = try? ControlCall.json(progress) { call.server?.send(call.id, data: Array(json)) }
-            loop.at(BootClock.now() + Self.pollInterval) { [self, ticket, heardAt] in
+            let pause = progress.stage == .finishing ? Self.pollInterval / 5 : Self.pollInterval
+            loop.at(BootClock.now() + pause) { [self, ticket, heardAt] in
                 watch(ticket, for: call, heardAt: heardAt)
             }
         }
