@@ -25,6 +25,8 @@ extension RealPostgres {
                 for part in ["UTC", "Can be restored from", "Next backup: diff"] {
                     #expect(text.contains(part))
                 }
+                let findings = try standby.command("doctor").output
+                #expect(findings.contains("backups go to") && !findings.contains("archive_"), "\(findings)")
 
                 try loseSegment(herd, primary, seenFrom: standby)
                 try switchOverAmidBackup(herd, to: standby)

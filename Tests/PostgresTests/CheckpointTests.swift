@@ -10,6 +10,15 @@ struct CheckpointTests {
             onRealPostgres {
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
+                let segment = "select pg_walfile_name(pg_current_wal_lsn())"
+                let first = try a.sql(segment)
+                // With archive_mode the shutdown will switch.
+                try a.perform(.checkpoint(successor: b.member.synchronousName))
+                #expect(try a.sql(segment) == first)
+                try a.sql("alter system set archive_mode = off")
+                try a.perform(.stop(bound: .seconds(30)))
+                try a.perform(.startPrimary(a.configuration(asPrimary: true)))
+                try a.perform(.configure(a.configuration(asPrimary: true)))
                 try b.join(a)
                 func megabytes(_ place: String, at server: Instance) throws -> String? {
                     try server.sql("select div(mod(\(place) - '0/0', 16777216), 1048576)")
@@ -22,7 +31,6 @@ struct CheckpointTests {
                 try b.catchUp(with: a)
                 #expect(try megabytes("pg_last_wal_receive_lsn()", at: b) == "0")
                 // One that has just begun is not given up.
-                let segment = "select pg_walfile_name(pg_current_wal_lsn())"
                 let begun = try a.sql(segment)
                 try a.perform(.checkpoint(successor: b.member.synchronousName))
                 #expect(try a.sql(segment) == begun)

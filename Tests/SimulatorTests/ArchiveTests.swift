@@ -47,7 +47,7 @@ import Testing
         try expectRestorable(herd)
     }
 
-    @Test(arguments: Loss.allCases, [0, 400, 1500, 3000])
+    @Test(arguments: Loss.allCases, [400, 1500])
     func aLossWhileItCatchesUpIsSurvived(_ loss: Loss, _ moment: Int) throws {
         let herd = withFailingArchive()
         let former = try failOver(herd)

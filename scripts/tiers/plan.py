@@ -60,10 +60,13 @@ SLOW_CLUSTERS = (
     "/TruthTests/(sizes|noRoom)",
     "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
     "/OperatorRoleTests/requests",
+    "^ClusterTests.*/JunkTests/",
+    "/MischiefTests/together",
 )
 BACKUP_FAULTS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
     "/S3Tests/",
+    "/RestoreTests/alone",
 )
 BACKUPS = ("^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
@@ -109,6 +112,7 @@ SWEEPS = (
     "RegionMoveTests/aLossAtAnyStep",
     "SecurityTests/aLossAtAnyMoment",
 )
+SLOW_ON_POSTGRES = ("^PostgresTests.ArchiveTests/.*ByALibrary",)
 NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
 MANUAL = ("^PackageTests.ManualTests/",)
 
@@ -117,7 +121,7 @@ WITHOUT_CLUSTER = [
     Stage(
         "targets",
         tests=WAITING,
-        without=FIGURES + NOT_AS_ROOT,
+        without=FIGURES + NOT_AS_ROOT + SLOW_ON_POSTGRES,
         after=TESTS_BUILT,
         share=1,
     ),
@@ -232,6 +236,7 @@ LONG = {
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),
         Stage("backup faults", tests=BACKUP_FAULTS, after=(*ALL_BUILT, "seaweedfs")),
+        Stage("archive library", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
         on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
     ],
     "14": whole_major(14),

@@ -44,7 +44,9 @@ extension PgBackRest {
 extension BackupError {
     /// The error with its likely cause in front, in the words of the flags.
     public func explained(for repository: BackupRepository) -> BackupError {
-        if description.contains("was the repo encrypted?") || description.contains("Salted__") {
+        // What a wrong passphrase decrypts may fail as a settings file before it fails as a cipher.
+        let isGarbled = repository.isEncrypted && description.contains("key/value found outside of section")
+        if isGarbled || description.contains("was the repo encrypted?") || description.contains("Salted__") {
             let cause =
                 !repository.isEncrypted
                 ? "is encrypted: give its passphrase with --passphrase-file"

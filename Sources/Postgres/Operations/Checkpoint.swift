@@ -19,11 +19,15 @@ struct Checkpoint {
 
     /// Switches to a new WAL segment. Before a standby acknowledges anything to a new primary, it fetches the
     /// last segment from its beginning, once for each of the two timelines. Clients wait for that, so the
-    /// segment should be almost empty.
+    /// segment should be almost empty. With `archive_mode` the shutdown itself switches, and has to fill the
+    /// rest of the segment first: there a new segment would be the slowest.
     private func beginSegment(for successor: String, _ session: Session, in context: OperationContext) throws
     {
         let end = try session.query(
-            "select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_lsn()) where file_offset > $1",
+            """
+            select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_lsn())
+            where file_offset > $1 and current_setting('archive_mode') = 'off'
+            """,
             [String(Self.negligibleBytes)], until: context.deadline)
         if end.value == nil { return }
         // This record makes every member create the new segment now.

@@ -63,6 +63,12 @@ extension Node {
             return "its matriarchd knows neither tls nor access rules, which this cluster uses: install "
                 + "Matriarch \(settings.agentVersion) there"
         }
+        if request.knowsSecurity != true, document.backup != nil,
+            document.instance(of: joining.id) != joining.instance
+        {
+            return "its matriarchd would archive no WAL for this cluster's backups: install Matriarch "
+                + "\(settings.agentVersion) there"
+        }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
                 "it was removed from this cluster. To join again, as a new member: stop matriarchd there, "

@@ -85,7 +85,7 @@ extension Node {
         guard let security = view.security else { return nil }
         let givesWay =
             pendingJoins.contains { $0.knowsSecurity != true && isStranger($0) }
-            && !security.shutsOutOlderAgents
+            && !security.shutsOutOlderAgents && document?.backup == nil
         guard let next = security.tls.next(towards: security.wantsTLS && !givesWay),
             !givesWay || security.tls.isUsed, isClusterSettled, let document
         else { return nil }

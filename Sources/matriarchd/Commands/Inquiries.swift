@@ -34,7 +34,10 @@ final class Inquiries {
                 var told = [me: own]
                 for answer in answers { told[answer.member.name] = Inquiries.decoded(answer) }
                 let members = holders.map { ($0.name, told[$0.name] ?? nil) }
-                done(SettingsComparison(shared: document.postgresSettings, members: members))
+                done(
+                    SettingsComparison(
+                        shared: document.postgresSettings, members: members,
+                        hasBackups: document.backup != nil))
             }
         }
     }

@@ -7,6 +7,8 @@ struct SettingsComparison {
     var shared: [PostgresSetting] = []
     /// The settings of each data member; nil for one that did not answer.
     var members: [(name: String, settings: [MemberSetting]?)] = []
+    /// The agents set `archive_command`, each with its own paths.
+    var hasBackups = false
 
     /// How a member departs from a shared setting.
     struct Departure {
@@ -80,6 +82,7 @@ struct SettingsComparison {
             settings.map { (name: name, values: Dictionary($0.map { ($0.name, $0.value) }) { $1 }) }
         }
         let names = Set(told.flatMap(\.values.keys)).subtracting(shared.map(\.name))
+            .subtracting(hasBackups ? ["archive_command"] : [])
         return names.sorted().compactMap { name in
             let groups = Dictionary(grouping: told) { $0.values[name] }.values
                 .map { $0.map(\.name).joined(separator: ", ") }
