@@ -25,7 +25,7 @@ extension RealPostgres {
                 for part in ["UTC", "Can be restored from", "Next backup: diff"] {
                     #expect(text.contains(part))
                 }
-                let findings = try standby.command("doctor").output
+                let findings = try standby.command("doctor", "--json").output
                 #expect(findings.contains("backups go to") && !findings.contains("archive_"), "\(findings)")
 
                 try loseSegment(herd, primary, seenFrom: standby)

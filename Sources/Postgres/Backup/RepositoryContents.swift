@@ -1,8 +1,8 @@
 public import Supervision
 
 extension PgBackRest {
-    /// A command that only looks at the repository gives up on a silent server after 5 s.
-    static let impatience = "--io-timeout=5"
+    /// A command that only looks at the repository gives up on a silent server after 15 s.
+    static let impatience = "--io-timeout=15"
     static let briefLimit = Duration.seconds(30)
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
