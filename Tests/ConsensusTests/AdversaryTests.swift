@@ -3,10 +3,12 @@ import TestSupport
 import Testing
 
 @Suite struct AdversaryTests {
-    @Test(arguments: 0..<8)
-    func noScheduleBreaksSafetyOrLeavesTheHerdWithoutLeader(_ eighth: UInt64) {
-        let perEighth = UInt64(125)
-        for seed in eighth * perEighth..<(eighth + 1) * perEighth {
+    @Test func noScheduleBreaksSafetyOrLeavesTheHerdWithoutLeader() { search(0..<200) }
+
+    @Test func norDoManyMoreSchedules() { search(200..<1000) }
+
+    private func search(_ seeds: Range<UInt64>) {
+        for seed in seeds {
             let adversary = Adversary(seed: seed)
             adversary.run(for: .seconds(20))
             if let complaint = adversary.complaints.first {

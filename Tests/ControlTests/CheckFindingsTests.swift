@@ -37,6 +37,15 @@ import Testing
         #expect(all.map(\.node) == ["pg2"] && all.map(\.severity) == [.warning])
     }
 
+    @Test func aFailingCheckDoesNotHideThatBackupsAreInOrder() {
+        var status = status
+        var record = BackupRecord()
+        record.newest = .init(label: "F", ended: 1)
+        status.backup = BackupStatus(repository: "/backups", schedule: BackupSchedule())
+        status.backup?.record = record
+        #expect(CheckFindings.cluster(status, beside: found).map(\.subject) == ["backup"])
+    }
+
     @Test func theCheckOfAMemberThatSendsNoLinesIsStillNamed() {
         let all = CheckFindings.cluster(status, beside: [])
         #expect(all == status.findings && all.map(\.node) == ["pg2"])

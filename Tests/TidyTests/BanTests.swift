@@ -49,41 +49,39 @@ import Testing
         Ban(#"\bTask\.sleep\b|\b(u|nano)?sleep\("#, use: "waitUntil(…), which fails with a description")
     ]
 
-    static func findings(of bans: [Ban], in file: SourceFile) throws -> [String] {
+    static func findings(of bans: [Ban], in files: [SourceFile]) throws -> [String] {
         try bans.flatMap { ban in
-            let expression = try Regex(ban.pattern).wordBoundaryKind(.simple)
-            return file.codeLines.enumerated().compactMap { index, line in
-                line.contains(expression)
-                    ? "\(file.path):\(index + 1): '\(line.trimmingSpaces)': use \(ban.instead)" : nil
+            let pattern = try LinePattern(ban.pattern)
+            return files.flatMap { file in
+                pattern.lines(in: file).map {
+                    "\(file.path):\($0): '\(file.codeLines[$0 - 1].trimmingSpaces)': use \(ban.instead)"
+                }
             }
         }
     }
 
     @Test func theDecidingBlockHasNoClockNoLuckAndNoMouth() throws {
-        for file in PureBlock.files { expectNone(try Self.findings(of: Self.pure, in: file)) }
+        expectNone(try Self.findings(of: Self.pure, in: PureBlock.files))
     }
 
     @Test func productAndTestsTakeNoShortcuts() throws {
-        for file in SourceFile.programs + SourceFile.swift(in: "Tests") {
-            expectNone(try Self.findings(of: Self.everywhere, in: file))
-        }
+        let files = SourceFile.programs + SourceFile.swift(in: "Tests")
+        expectNone(try Self.findings(of: Self.everywhere, in: files))
     }
 
     @Test func productCodeRunsOnPlainThreads() throws {
-        for file in SourceFile.programs {
-            expectNone(try Self.findings(of: Self.product, in: file))
-        }
+        expectNone(try Self.findings(of: Self.product, in: SourceFile.programs))
     }
 
     @Test func testsWaitForConditionsNotForTime() throws {
-        for file in SourceFile.swift(in: "Tests") where file.path != "Tests/TestSupport/Waiting.swift" {
-            expectNone(try Self.findings(of: Self.tests, in: file))
-        }
+        let files = SourceFile.swift(in: "Tests").filter { $0.path != "Tests/TestSupport/Waiting.swift" }
+        expectNone(try Self.findings(of: Self.tests, in: files))
     }
 
     @Test func nothingIsLeftForLater() {
         let marks = ["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"]
-        for file in SourceFile.programs + SourceFile.swift(in: "Tests") + SourceFile.documents() {
+        let files = SourceFile.programs + SourceFile.swift(in: "Tests") + SourceFile.documents()
+        for file in files where marks.contains(where: file.text.has) {
             for (index, line) in file.textLines.enumerated() {
                 let words = line.split { !$0.isLetter }
                 for mark in marks where words.contains(Substring(mark)) {
@@ -116,7 +114,15 @@ import Testing
                 }
                 """)
         #expect(HashedIteration.findings(in: planted).count == 2)
-        #expect(try Self.findings(of: Self.pure, in: planted).count == 4)
+        #expect(try Self.findings(of: Self.pure, in: [planted]).count == 4)
+        let others = SourceFile(
+            path: "planted",
+            text: """
+                let a = try! b as! C
+                await Task { DispatchQueue.main }
+                usleep(1)
+                """)
+        #expect(try Self.findings(of: Self.everywhere + Self.product + Self.tests, in: [others]).count == 6)
     }
 }
 

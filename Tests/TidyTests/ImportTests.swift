@@ -8,7 +8,7 @@ import Testing
     private static func imports(of file: SourceFile) -> [String] {
         let statement =
             #/^(?:@\w+\s+)*(?:public |package |internal |private )?import (?:struct |enum |func )?(\w+)/#
-        return file.codeLines.filter { $0.utf8.contains("import ".utf8) }.compactMap { line in
+        return file.codeLines.filter { String($0).has("import ") }.compactMap { line in
             (try? statement.firstMatch(in: line)).flatMap { $0 }.map { String($0.1) }
         }
     }
@@ -36,7 +36,8 @@ import Testing
         ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]),
     ])
     func aCLibraryHasItsDoor(library: String, doors: [String]) {
-        for file in SourceFile.programs where Self.imports(of: file).contains(library) {
+        for file in SourceFile.programs
+        where file.code.has(library) && Self.imports(of: file).contains(library) {
             #expect(doors.contains(file.target), "\(file.path) imports \(library); go through \(doors)")
         }
     }

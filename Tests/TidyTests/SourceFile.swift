@@ -1,3 +1,4 @@
+import Glibc
 import TestSupport
 
 /// One file of the tree, as the tidy tests read it.
@@ -7,6 +8,8 @@ struct SourceFile: Sendable, CustomStringConvertible {
     let text: String
     /// The text without comments and with empty quotes; lines keep their numbers.
     let code: String
+    let codeLines: [Substring]
+    let textLines: [Substring]
 
     var description: String { path }
 
@@ -14,13 +17,15 @@ struct SourceFile: Sendable, CustomStringConvertible {
         self.path = path
         self.text = text
         code = CodeScanner.code(of: text)
+        (codeLines, textLines) = (Self.lines(of: code), Self.lines(of: text))
+    }
+
+    private static func lines(of text: String) -> [Substring] {
+        text.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).map(Substring.init)
     }
 
     /// The folder below Sources, Tools or Tests: the target.
     var target: String { path.split(separator: "/").dropFirst().first.map(String.init) ?? "" }
-
-    var codeLines: [Substring] { code.split(separator: "\n", omittingEmptySubsequences: false) }
-    var textLines: [Substring] { text.split(separator: "\n", omittingEmptySubsequences: false) }
 
     /// All Swift files below `folder`.
     static func swift(in folder: String) -> [SourceFile] {
@@ -44,6 +49,34 @@ struct SourceFile: Sendable, CustomStringConvertible {
     private static func read(_ path: String) -> SourceFile? {
         (try? SourceTree.read(SourceTree.root + "/" + path)).map { SourceFile(path: path, text: $0) }
     }
+}
+
+/// A regular expression of which every match contains one of its words. `Regex` takes minutes for the whole
+/// tree, so it is tried only on lines with such a word.
+struct LinePattern {
+    private let expression: Regex<AnyRegexOutput>
+    private let words: [String]
+
+    init(_ pattern: String) throws {
+        expression = try Regex(pattern).wordBoundaryKind(.simple)
+        words = pattern.replacing(#/\\./#, with: " ").split { !$0.isLetter }.filter { $0.count > 1 }
+            .map(String.init)
+    }
+
+    /// The numbers of the lines of code that match, counted from 1.
+    func lines(in file: SourceFile) -> [Int] {
+        let present = words.filter(file.code.has)
+        guard !present.isEmpty else { return [] }
+        return file.codeLines.indices.filter { index in
+            let line = String(file.codeLines[index])
+            return present.contains(where: line.has) && line.contains(expression)
+        }.map { $0 + 1 }
+    }
+}
+
+extension String {
+    /// Like `contains`, but byte by byte, which is far faster.
+    func has(_ word: String) -> Bool { strstr(self, word) != nil }
 }
 
 /// The four targets that decide, and what each may import.

@@ -45,11 +45,6 @@ import Testing
     private static let looks =
         #"\bWallClock\b|CLOCK_(REALTIME|TAI)|\bgettimeofday\b|\btime\((nil|NULL|0|&)|\bDate(\(|\.now)"#
 
-    private static func looking(_ code: [Substring]) throws -> [Int] {
-        let expression = try Regex(looks).wordBoundaryKind(.simple)
-        return code.indices.filter { code[$0].contains(expression) }.map { $0 + 1 }
-    }
-
     private static var product: [String] {
         ["Sources", "Tools"].flatMap(SourceTree.files).filter { path in
             let isSource = [".swift", ".c", ".h"].contains { path.hasSuffix($0) }
@@ -60,9 +55,10 @@ import Testing
     // row 23
     @Test func onlyNamedPlacesLookAtTheClockOnTheWall() throws {
         var seen = Set<String>()
+        let looks = try LinePattern(Self.looks)
         for path in Self.product {
             let file = SourceFile(path: path, text: try SourceTree.read(SourceTree.root + "/" + path))
-            let lines = try Self.looking(file.codeLines)
+            let lines = looks.lines(in: file)
             if Self.places[path] != nil, !lines.isEmpty { seen.insert(path) }
             guard Self.places[path] == nil else { continue }
             #expect(lines.isEmpty, "\(path): lines \(lines) look at the clock on the wall; use BootClock")
@@ -82,10 +78,10 @@ import Testing
 
     @Test func theDatesInTheDocumentAreOnlyPassedOn() throws {
         for (date, files) in Self.dates {
-            let read = try Regex(date).wordBoundaryKind(.simple)
+            let read = try LinePattern(date)
             let compared = try Regex(date + #"\s*(==|!=|[<>]|[-+])"#).wordBoundaryKind(.simple)
             for file in PureBlock.files where !file.path.hasPrefix("Tools/Simulator/") {
-                let lines = file.codeLines.filter { $0.contains(read) }
+                let lines = read.lines(in: file).map { file.codeLines[$0 - 1] }
                 #expect(lines.isEmpty || files.contains(file.path), "\(file.path) reads a date: \(lines)")
                 #expect(!lines.contains { $0.contains(compared) }, "\(file.path) compares a date")
             }
@@ -100,6 +96,7 @@ import Testing
             let start = time(nil)
             wait(time: now)
             """
-        #expect(try Self.looking(planted.split(separator: "\n")) == [1, 2, 4])
+        #expect(
+            try LinePattern(Self.looks).lines(in: SourceFile(path: "planted", text: planted)) == [1, 2, 4])
     }
 }

@@ -17,10 +17,13 @@ RELEASE = "413b857"
 SEED = int(os.environ.get("SEED") or random.randrange(1_000, 1_000_000_000))
 OTHER_MAJORS = (14, 16, 17, 18)
 
+# A build that nobody debugs or edits is faster without debug information and the editor's index.
+LEAN = " --disable-index-store -debug-info-format none" if os.environ.get("CI") else ""
+
 SETUP = [
     # An optimised build keeps one core busy; the build of the tests gets what is left.
     Stage("build programs", "scripts/build", minutes=30),
-    Stage("build tests", "swift build --build-tests", share=COMPUTES),
+    Stage("build tests", "swift build --build-tests" + LEAN, share=COMPUTES),
     Stage("tools", "scripts/dependencies clients", share=1, optional=True),
     Stage(
         "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
@@ -113,6 +116,7 @@ SWEEPS = (
     "SecurityTests/aLossAtAnyMoment",
 )
 SLOW_ON_POSTGRES = ("^PostgresTests.ArchiveTests/.*ByALibrary",)
+MORE_SCHEDULES = ("AdversaryTests/norDoManyMore",)
 NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
 MANUAL = ("^PackageTests.ManualTests/",)
 
@@ -131,7 +135,7 @@ WITHOUT_CLUSTER = [
     Stage(
         "pure",
         tests=(r"^(?!Package|Cluster|Command)", *MANUAL),
-        without=WAITING + SIMULATOR,
+        without=WAITING + SIMULATOR + MORE_SCHEDULES,
         split=Split.TARGET,
         after=TESTS_BUILT,
         share=COMPUTES,
@@ -216,7 +220,8 @@ TEST = [
         replace(stage, after=ALL_BUILT) if stage.tests else stage
         for stage in WITHOUT_CLUSTER
     ),
-    simulator("simulator seeds", first=1, count=150),
+    # Real clusters mostly wait, and can't begin before all is built: the seeds do not delay the build.
+    replace(simulator("simulator seeds", first=1, count=150), after=ALL_BUILT),
 ]
 
 
@@ -271,6 +276,7 @@ LONG = {
             nemesis("fresh nemesis", minutes=10, seed=SEED), variables={"ON_DISK": "1"}
         ),
         simulator("fresh simulator seeds", first=SEED, count=500),
+        Stage("schedules", tests=MORE_SCHEDULES, after=TESTS_BUILT, share=COMPUTES),
     ],
     "figures": [
         Stage(

@@ -28,6 +28,7 @@ enum CheckFindings {
         where member.reason == nil && explained.contains(member.name) {
             status.members[index].checks = .init(total: member.checks.total)
         }
-        return status.findings.filter { explained.isEmpty || $0.severity != .ok }
+        // Without those checks the status would call all members healthy.
+        return status.findings.filter { explained.isEmpty || $0.severity != .ok || $0.subject != "cluster" }
     }
 }
