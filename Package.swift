@@ -80,6 +80,7 @@ let package = Package(
             resources: [.embedInCode("Page")], swiftSettings: strict),
         library("Proxy", ["Platform"]),
         library("Control", ["Config", "Platform", "Consensus", "Supervision"]),
+        library("Importing", ["CYAML", "Config", "Consensus"]),
 
         // ── runs ──
         program(
@@ -89,7 +90,8 @@ let package = Package(
                 "Control", "Issuing",
             ]),
         program(
-            "matriarch", ["Consensus", "Config", "Supervision", "Platform", "Postgres", "Control", "Peers"]),
+            "matriarch",
+            ["Consensus", "Config", "Supervision", "Platform", "Postgres", "Control", "Peers", "Importing"]),
         // Plain C: without Swift's start files no Swift runtime is loaded, which the guard would lock in
         // memory.
         .executableTarget(
@@ -113,6 +115,7 @@ let package = Package(
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
         .target(name: "COpenSSL", dependencies: ["COpenSSLLibrary"]),
         .systemLibrary(name: "COpenSSLLibrary", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
+        .systemLibrary(name: "CYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
         .target(name: "CMicroHTTP", dependencies: ["CMicroHTTPLibrary"]),
         .systemLibrary(
             name: "CMicroHTTPLibrary", pkgConfig: "libmicrohttpd", providers: [.apt(["libmicrohttpd-dev"])]),
@@ -162,6 +165,7 @@ let package = Package(
                 "matriarch", "matriarchd", "TestSupport",
             ],
             exclude: ["Recorded"]),
+        tests("ImportingTests", ["Importing", "Config", "TestSupport"], exclude: ["Samples"]),
         tests("NemesisTests", ["Nemesis"]),
         tests("TidyTests", ["TestSupport"]),
     ],

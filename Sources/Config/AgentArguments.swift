@@ -9,18 +9,29 @@ public struct AgentArguments: Hashable, Sendable {
         /// Read the settings, then become the guard or the proxy: so systemd starts them.
         case runGuard
         case runProxy
-        /// Prepare this data directory for a cluster that this node bootstraps.
+        /// Prepare this data directory for a cluster that this node bootstraps or joins.
         case adopt(String)
+        /// Make a plain Postgres of this node's data, while no agent runs.
+        case release
+    }
+
+    /// What `matriarch adopt` and `matriarch release` pass on.
+    public enum Modifier: String, Hashable, Sendable {
+        case check = "--check"
+        case stop = "--stop"
+        case yes = "--yes"
     }
 
     public private(set) var action = Action.run
     /// Nil: the standard path.
     public private(set) var path: String?
     public private(set) var flags: [SettingFlag] = []
+    public private(set) var modifiers: Set<Modifier> = []
 
     private static let actions: [(name: String, action: Action)] = [
         ("--check-config", .checkConfiguration), ("--describe-config", .describeConfiguration),
         ("--help", .help), ("--version", .version), ("--run-guard", .runGuard), ("--run-proxy", .runProxy),
+        ("--release", .release),
     ]
 
     /// - Parameter arguments: without the program's own name.
@@ -32,6 +43,10 @@ public struct AgentArguments: Hashable, Sendable {
                 $0.name == word || ($0.name == "--help" && word == "-h")
             }) {
                 action = found.action
+                continue
+            }
+            if let modifier = Modifier(rawValue: word), takesModifiers {
+                modifiers.insert(modifier)
                 continue
             }
             let (name, attached) = Self.split(word)
@@ -53,6 +68,11 @@ public struct AgentArguments: Hashable, Sendable {
         }
     }
 
+    private var takesModifiers: Bool {
+        if case .adopt = action { return true }
+        return action == .release
+    }
+
     private static func split(_ word: String) -> (name: String, value: String?) {
         guard let equals = word.firstIndex(of: "=") else { return (word, nil) }
         return (String(word[..<equals]), String(word[word.index(after: equals)...]))
@@ -72,7 +92,8 @@ public struct AgentArguments: Hashable, Sendable {
         ("--describe-config", "print the annotated sample file"),
         ("--run-guard", "become the guard of this node, as the settings want it; for its systemd unit"),
         ("--run-proxy", "the same for the proxy"),
-        ("--adopt DIRECTORY", "bootstrap a cluster from existing data; run `matriarch adopt`"),
+        ("--adopt DIRECTORY", "take existing data over; run `matriarch adopt`"),
+        ("--release", "leave a plain Postgres; run `matriarch release`"),
         ("--KEY VALUE", "any setting; overrides the environment (MATRIARCH_KEY) and the file"),
     ].map { (usage: $0.0, help: $0.1) }
 

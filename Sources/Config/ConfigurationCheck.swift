@@ -205,9 +205,6 @@ struct ConfigurationCheck {
                 notices.append(notice(setting.key, "has no effect until \(feature) is built"))
             }
         }
-        for tag in configuration.tags where Tag.withoutEffectYet.contains(Tag.name(of: tag)) {
-            notices.append(notice("tags", "\(Tag.name(of: tag)) has no effect in this version"))
-        }
         return notices
     }
 

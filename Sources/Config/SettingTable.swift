@@ -127,7 +127,8 @@ extension Setting {
                 'clonefrom': base backups for new standbys are taken from here instead of from the primary. \
                 'nosync': never a synchronous standby, and a failover does not count on it. The four without \
                 a value also take a boolean, as in 'nofailover=false'. Any other key=value is a label, left \
-                alone. Accepted, but without effect yet: replicatefrom=NODE.
+                alone. 'replicatefrom=NODE': stream from that standby while it streams from the primary, \
+                unless commits need this one as a synchronous standby.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .restart,

@@ -5,9 +5,6 @@ enum Tag {
     /// Words with a value and a meaning of their own; any other `key=value` is a label.
     static let withValue = ["replicatefrom", "priority"]
 
-    /// Tags that this version stores and shows, but does not act on.
-    static let withoutEffectYet = ["replicatefrom"]
-
     static let allowed =
         "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, key=value"
 

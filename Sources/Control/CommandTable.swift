@@ -107,7 +107,7 @@ public enum CommandTable {
     public static let all = Array(
         [
             cluster, membership, care, settings, accounts, access, sessions, certificates, rotation,
-            repository, backups, verification, restore, tools,
+            repository, backups, verification, restore, adoption, importing, release, tools,
         ].joined())
 
     private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
@@ -311,21 +311,6 @@ public enum CommandTable {
                 replication without TLS.
                 """,
             flags: [], isReadOnly: true, place: .agent, exits: [.done, .refused]),
-        CommandEntry(
-            id: .adopt, aliases: [], summary: "Bootstrap a cluster from an existing data directory.",
-            details: """
-                On a node that has never been a member, with bootstrap_expect = 1, before matriarchd starts
-                for the first time. Postgres must be stopped. DIRECTORY is moved to where data_directory is:
-                nothing is copied, and nothing in the databases is changed but for the roles that matriarchd
-                needs.
-
-                DIRECTORY may also be a crash-consistent copy of any member's data, such as a snapshot of its
-                volume. Its WAL is replayed, and it gets a new system identifier. It loses all that leads to
-                its origin: archive settings, replication slots and the state directory. Logical
-                subscriptions are disabled. The new cluster needs a secret and peers of its own.
-                """,
-            operand: CommandOperand("DIRECTORY"), flags: [], isReadOnly: false, place: .program,
-            exits: [.done, .refused, .notPermitted]),
         CommandEntry(
             id: .secretCreate, aliases: [], summary: "Write a new cluster secret.",
             details: """

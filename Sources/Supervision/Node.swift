@@ -178,6 +178,7 @@ public struct Node: Sendable {
             countFrozen()
             watchSyncStandbys()
             watchRelays()
+            watchCascades()
             watchPrimaryFaults()
             answerFreeze()
             reportFitness()

@@ -10,7 +10,7 @@ extension Rule {
         // The rules below must not disturb what is under way.
         callOffCopy, orderRunning, recordOnItsWay, postgresUnknown,
         // An operator stops the node or restarts its Postgres.
-        stopAfterHandover, stopPostgres, stopRelease, stopped, restartPostgres,
+        stopAfterHandover, stopPostgres, announceRelease, stopRelease, stopped, restartPostgres,
         // Bootstrap, and nodes or data that do not belong to the cluster.
         noCluster, removed, notAMember, unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit,
         foundValid, foundWait, foundingLeftover, foreignData,
@@ -25,7 +25,8 @@ extension Rule {
         switchoverAwaitTarget, switchoverClose, switchoverStop, switchoverStopped, switchoverRelease,
         // The open primary maintains members, voters and slots.
         intentPrimary, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance, shrinkVoters,
-        removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays, mendSlots,
+        removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays, changeCascades,
+        mendSlots,
         noteCertificates, stepTLS, retireKeys, retirePasswords, tendArchive, primary,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,

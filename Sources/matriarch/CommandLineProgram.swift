@@ -87,6 +87,9 @@ enum CommandLineProgram {
         case .events: EventsCommand(conversation).run()
         case .doctor: DoctorCommand(conversation).run(sources, configuration)
         case .adopt: AdoptCommand(invocation: invocation).run()
+        case .release: ReleaseCommand(conversation: conversation, configuration: configuration).run()
+        case .importPatroni, .importRepmgr:
+            ImportCommand(conversation: conversation, configuration: configuration).run()
         case .backupConfigure:
             RepositoryCommand(conversation: conversation, configuration: configuration).run()
         case .backupCreate, .backupList:

@@ -17,7 +17,7 @@ if [ ! -d "$image" ]; then
     cp /etc/resolv.conf "$new/etc/"
     chroot "$new" apt-get clean
     chroot "$new" apt-get update >&2
-    chroot "$new" apt-get install --download-only postgresql-15 pgbackrest ca-certificates libmicrohttpd12 libpq5 libssl3 libsystemd0 >&2
+    chroot "$new" apt-get install --download-only postgresql-15 pgbackrest ca-certificates libmicrohttpd12 libyaml-0-2 libpq5 libssl3 libsystemd0 >&2
     chroot "$new" sh -c 'cd /var/cache/apt/archives && apt-get download tini' >&2
     : > "$new/etc/machine-id"
     mv "$new" "$image"

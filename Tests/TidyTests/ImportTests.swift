@@ -33,7 +33,7 @@ import Testing
     /// C libraries are behind one door each, so that their pitfalls are known in one place.
     @Test(arguments: [
         ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]),
-        ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]),
+        ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]), ("CYAML", ["Importing"]),
     ])
     func aCLibraryHasItsDoor(library: String, doors: [String]) {
         for file in SourceFile.programs

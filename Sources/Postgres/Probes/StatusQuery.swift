@@ -308,6 +308,9 @@ final class StatusQuery {
             report.settled = try control.end(of: instance.dataDirectory)
             report.position = report.settled ?? control.position
             report.replayed = report.position?.lsn
+            if Files.exists(instance.adoptedMarker) {
+                report.adoptedHistory = try WALDirectory(instance.dataDirectory).forks(after: control)
+            }
         } catch {
             // A rewind or a clone takes the control file away; what it leaves needs a clone, not a person.
             report.isTorn = report.isTorn || Files.exists(instance.tornMarker)

@@ -44,13 +44,6 @@ struct TimelineHistory: Hashable {
         var left: LSN
     }
 
-    /// Where one timeline goes on from another.
-    struct Fork: Hashable {
-        var parent: Timeline
-        var child: Timeline
-        var lsn: LSN
-    }
-
     /// The branches, oldest first. A placeholder has none.
     var branches: [Branch]
 
@@ -76,9 +69,9 @@ struct TimelineHistory: Hashable {
     func left(_ timeline: Timeline) -> LSN? { branches.first { $0.timeline == timeline }?.left }
 
     /// - Parameter own: the timeline whose history this is.
-    func forks(leadingTo own: Timeline) -> [Fork] {
+    func forks(leadingTo own: Timeline) -> [TimelineFork] {
         zip(branches, branches.dropFirst().map(\.timeline) + [own]).map {
-            Fork(parent: $0.timeline, child: $1, lsn: $0.left)
+            TimelineFork(parent: $0.timeline, child: $1, lsn: $0.left)
         }
     }
 }
@@ -91,6 +84,13 @@ struct WALDirectory {
 
     func hasSegment(of timeline: Timeline) throws -> Bool {
         try Files.list(path).contains { WALNames.timeline(ofSegment: $0) == timeline }
+    }
+
+    /// The history of the newest timeline of which the data has WAL. A standby may not have replayed it yet.
+    func forks(after control: ControlData) throws -> [TimelineFork] {
+        let later = control.wasRecovering ? try historyTimelines().filter { $0 > control.timeline } : []
+        let own = try later.last(where: hasSegment) ?? control.timeline
+        return history(own)?.forks(leadingTo: own) ?? []
     }
 
     /// The text that makes Postgres pass over a number.
@@ -163,7 +163,7 @@ struct WALDirectory {
     /// The last of `candidates` that continues the local WAL with nothing missing on the way.
     private func newestThatGoesOn(from control: ControlData, among candidates: [Timeline]) -> Timeline? {
         // Timelines share their past, and a verdict may take the reading of two segments.
-        var verdicts: [TimelineHistory.Fork: Bool] = [:]
+        var verdicts: [TimelineFork: Bool] = [:]
         return candidates.last { candidate in
             guard let history = history(candidate), let left = history.left(control.timeline),
                 left >= control.position.lsn
@@ -181,7 +181,7 @@ struct WALDirectory {
     /// A walreceiver fills the first segment of a new timeline from the segment's beginning, though the
     /// branch begins further on. Cut early and restarted, Postgres reads the newer file, misses what the
     /// older one holds, and either refuses to start or takes the WAL to end before what was acknowledged.
-    private func holdsParent(at fork: TimelineHistory.Fork, segmentBytes: UInt64) -> Bool {
+    private func holdsParent(at fork: TimelineFork, segmentBytes: UInt64) -> Bool {
         func file(_ timeline: Timeline) -> String {
             path + "/" + WALNames.segment(fork.lsn, timeline: timeline, segmentBytes: segmentBytes)
         }

@@ -66,6 +66,7 @@ extension Node {
         (security.wantsTLS, security.tls) = (settings.wantsTLS, settings.wantsTLS ? .required : .off)
         (security.tlsNames, security.isolatesApplications) = (settings.tlsNames, true)
         security.isTLSByDefault = settings.isTLSByDefault
+        security.access = settings.adoptedAccess
         return security
     }
 

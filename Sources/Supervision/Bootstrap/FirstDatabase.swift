@@ -59,11 +59,8 @@ extension Rule {
             document.systemIdentifier = node.postgres.report?.systemIdentifier
             // The timeline is greater than 1 when the cluster adopts existing data.
             let timeline = node.postgres.report?.settled?.timeline ?? 1
-            document.maximumTimeline = timeline
-            document.append(
-                Lineage(
-                    epoch: node.raft.term, timeline: timeline, parent: nil, member: node.me, status: .open
-                ))
+            let past = node.postgres.report?.adoptedHistory ?? []
+            document.beginHistory(on: timeline, after: past, by: node.me, node.raft.term)
             document.primary = PrimaryRecord(member: node.me, epoch: node.raft.term, timeline: timeline)
             document.durability.current = Durability.SyncSet([node.me])
             return .propose(

@@ -26,6 +26,9 @@ final class DocumentView: Sendable {
     /// In milliseconds; nil when no change of the lease is pending.
     let wantedLease: Int64?
     let security: Security?
+    /// A member is tagged `replicatefrom`, or still streams as such a tag said.
+    let hasCascades: Bool
+    let isReleased: Bool
 
     init(_ hard: HardState<ClusterDocument>, for me: MemberID, _ instance: Instance) {
         let document = hard.committed?.document
@@ -51,6 +54,9 @@ final class DocumentView: Sendable {
         relayRegions = document?.relayRegions ?? []
         wantedLease = document?.wantedLeaseMilliseconds
         security = document?.security
+        hasCascades =
+            document.map { !$0.cascades.isEmpty || $0.members.contains { $0.replicatesFrom != nil } } ?? false
+        isReleased = document?.isReleased ?? false
     }
 
     /// Whether the committed document differs from the one that this view was computed from.

@@ -12,6 +12,8 @@ struct Leadership: Sendable {
     var primary = PrimaryRun()
     var roll = Roll()
     var relays = RelayWatch()
+    /// Each member that is tagged `replicatefrom` counts as a region of its own here.
+    var cascades = RelayWatch()
 
     init(term: Term, startedAt: Instant, detectedAt: Instant, lastHeard: Instant) {
         self.startedAt = startedAt

@@ -72,7 +72,9 @@ extension Rule {
 extension Node {
     /// Whether this leader must make a new primary, for which the members must first be frozen.
     var needsFreeze: Bool {
-        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause else { return false }
+        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
+            return false
+        }
         // Before its first commit, a leader may freeze only if it can't be the primary that resumes.
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }

@@ -30,6 +30,10 @@ public enum Command: Hashable, Codable, Sendable {
     case secure(SecurityChange)
     /// Set backups up, or record what became of them.
     case backup(BackupChange)
+    /// Keep a switchover or a restart for later, or end it.
+    case schedule(change: ScheduleChange)
+    /// End the cluster, and leave a plain primary with plain standbys.
+    case release(dryRun: Bool)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -50,6 +54,8 @@ public enum Command: Hashable, Codable, Sendable {
         case configure = "configure"
         case secure = "secure"
         case backup = "backup"
+        case schedule = "schedule"
+        case release = "release"
         case signalSwitchover = "signalSwitchover"
         case stop = "stop"
     }
@@ -105,6 +111,14 @@ public enum Command: Hashable, Codable, Sendable {
         case _0 = "_0"
     }
 
+    private enum ScheduleCodingKeys: String, CodingKey {
+        case change = "change"
+    }
+
+    private enum ReleaseCodingKeys: String, CodingKey {
+        case dryRun = "dryRun"
+    }
+
     private enum ConfigureCodingKeys: String, CodingKey {
         case _0 = "_0"
     }
@@ -122,7 +136,7 @@ extension Command {
     var route: Route {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
-            .reinitialize, .pause, .resume, .configure, .secure, .backup:
+            .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -43,6 +43,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var wantsTLS = false
     public var isTLSByDefault = false
     public var tlsNames: [String] = []
+    /// The access rules of adopted data, with which a cluster that this node bootstraps begins.
+    public var adoptedAccess: AccessPolicy?
 
     public init(
         member: Member, clusterName: String, seeds: [PeerAddress], bootstrapExpect: Int?,

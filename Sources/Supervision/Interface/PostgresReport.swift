@@ -32,6 +32,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var isTorn = false
     /// The marker that an unfinished bootstrap attempt left in the data directory.
     public var foundingMarker: Term?
+    /// Adopted data that the agent has not started yet: its timeline history, oldest first.
+    public var adoptedHistory: [TimelineFork] = []
     public var gate: Gate
     /// Where the local WAL ends. Set only while the WAL can't grow: no walreceiver runs and local WAL is
     /// exhausted. After a clean stop it is the end of the shutdown checkpoint. Nil when not known for sure

@@ -39,6 +39,12 @@ public struct ClusterDocument: RegisterDocument {
         var backup: BackupPolicy?
         var backupRecord: BackupRecord?
         var backupVerification: BackupVerification?
+        /// Nil while no standby streams from the member that its tag names.
+        var cascades: [Cascade]?
+        /// Nil while no command waits for its time.
+        var scheduled: [ScheduledCommand]?
+        /// Nil until an operator releases the cluster.
+        var isReleased: Bool?
 
         private enum CodingKeys: String, CodingKey {
             case clusterID = "clusterID"
@@ -69,6 +75,9 @@ public struct ClusterDocument: RegisterDocument {
             case backup = "backup"
             case backupRecord = "backupRecord"
             case backupVerification = "backupVerification"
+            case cascades = "cascades"
+            case scheduled = "scheduled"
+            case isReleased = "isReleased"
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -206,6 +215,20 @@ public struct ClusterDocument: RegisterDocument {
     public var backupVerification: BackupVerification? {
         get { cell[0].backupVerification }
         set { cell[0].backupVerification = newValue }
+    }
+    var cascades: [Cascade] {
+        get { cell[0].cascades ?? [] }
+        set { cell[0].cascades = newValue.isEmpty ? nil : newValue }
+    }
+    /// The earliest first.
+    public var scheduled: [ScheduledCommand] {
+        get { cell[0].scheduled ?? [] }
+        set { cell[0].scheduled = newValue.isEmpty ? nil : newValue }
+    }
+    /// The cluster has ended, and `primary` names the member that stays the primary (protocol: Leaving).
+    public var isReleased: Bool {
+        get { cell[0].isReleased ?? false }
+        set { cell[0].isReleased = newValue ? true : nil }
     }
 
     public var lease: Duration { .milliseconds(leaseMilliseconds) }

@@ -77,6 +77,11 @@ public struct Member: Hashable, Codable, Sendable {
 
     public var isOfferedForClones: Bool { kind == .data && tags.contains("clonefrom") }
 
+    /// The name in the tag `replicatefrom=NODE`.
+    var replicatesFrom: String? {
+        tags.first { $0.hasPrefix("replicatefrom=") }.map { String($0.dropFirst(14)) }
+    }
+
     /// Among members with the same WAL, the highest priority leads; 1 unless tagged `priority=N`.
     public var priority: Int {
         tags.lazy.filter { $0.hasPrefix("priority=") }.compactMap { Int($0.dropFirst(9)) }.first ?? 1

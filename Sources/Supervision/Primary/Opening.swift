@@ -43,7 +43,7 @@ extension Node {
             .open, .notice, "\(me) takes writes as primary of term \(raft.term), timeline \(timeline)")
         event.phases = phases
         event.cause = cause(of: leadership)
-        if let lineage = view.lineage, lineage.epoch == raft.term {
+        if let lineage = view.lineage, lineage.epoch == raft.term, event.cause != .founded {
             event.former = lineage.parent.flatMap { document?.lineage($0) }?.member
         }
         return event
@@ -52,7 +52,7 @@ extension Node {
     private func cause(of leadership: Leadership) -> EventRecord.Cause {
         if leadership.primary.diedAt != nil { return .postgresEnded }
         if view.lineage?.epoch != raft.term { return .returned }
-        if view.lineage?.parent == nil { return .founded }
+        if let lineage = view.lineage, document?.isFirst(lineage) == true { return .founded }
         if let final = switchover.final, final.term + 1 == raft.term { return .switchover }
         return raft.releasedTerm + 1 == raft.term ? .givenUp : .leaderLost
     }

@@ -63,14 +63,14 @@ extension Node {
     private var starvingMembers: [(member: MemberID, region: String)] {
         view.relayRegions.flatMap { region -> [(member: MemberID, region: String)] in
             guard let relay = region.relay else { return [] }
-            return region.candidates.filter { member in
-                guard member != relay, isReachable(member), let heard = report(of: member)?.report else {
-                    return false
-                }
-                return heard.dataState == .valid && heard.rule == Rule.standby.name && !heard.streaming
-                    && heard.isReplayHeld != true && heard.unreplayed < Node.readyLag
-            }.map { ($0, region.name) }
+            return region.candidates.filter { $0 != relay && isStarving($0) }.map { ($0, region.name) }
         }
+    }
+
+    func isStarving(_ member: MemberID) -> Bool {
+        guard isReachable(member), let heard = report(of: member)?.report else { return false }
+        return heard.dataState == .valid && heard.rule == Rule.standby.name && !heard.streaming
+            && heard.isReplayHeld != true && heard.unreplayed < Node.readyLag
     }
 
     /// The next change, one region at a time. A relay is chosen among the standbys that stream from the
@@ -108,7 +108,8 @@ extension Node {
     private func relayToBe(among members: [MemberID]) -> MemberID? {
         let valid = members.filter { isReachable($0) && report(of: $0)?.report.dataState == .valid }
         guard valid.count > 1 else { return nil }
-        let places = valid.filter(isThere).map { ($0, progress(of: $0)?.flushed ?? LSN(0)) }
+        let untagged = valid.filter { id in document?.member(id)?.replicatesFrom == nil }
+        let places = untagged.filter(isThere).map { ($0, progress(of: $0)?.flushed ?? LSN(0)) }
         return places.max { ($0.1, $1.0) < ($1.1, $0.0) }?.0
     }
 
@@ -122,9 +123,12 @@ extension ClusterDocument {
     ///
     /// A current or future synchronous standby streams from the primary, because only there is it counted.
     func relay(for member: Member) -> Member? {
-        guard isServedByRelay(member.region),
-            !durability.syncSets.contains(where: { $0.members.contains(member.id) })
-        else { return nil }
+        if durability.syncSets.contains(where: { $0.members.contains(member.id) }) { return nil }
+        let cascades = activeCascades
+        if let own = cascades.first(where: { $0.member == member.id }) { return self.member(own.source) }
+        guard isServedByRelay(member.region), !cascades.contains(where: { $0.source == member.id }) else {
+            return nil
+        }
         return relay(in: member.region).flatMap { $0.id == member.id ? nil : $0 }
     }
 

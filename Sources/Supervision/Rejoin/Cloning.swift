@@ -29,6 +29,10 @@ extension Rule {
         action: { node in
             var record = node.store.data
             record.state = .joining
+            let past = node.postgres.report?.adoptedHistory ?? []
+            if let unknown = node.document?.branchesUnknown(among: past, of: node.me) {
+                record.lostBranches = unknown
+            }
             return .write(record)
         })
 

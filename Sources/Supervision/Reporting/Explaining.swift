@@ -35,7 +35,7 @@ extension Node {
         if let lineage = document.currentLineage {
             let since = "in term \(lineage.epoch)"
             reasons.append(
-                lineage.parent == nil
+                document.isFirst(lineage)
                     ? "\(primary.member) bootstrapped the cluster \(since)"
                     : "\(lineage.member) was promoted \(since), which opened timeline \(lineage.timeline)")
         }

@@ -22,6 +22,7 @@ extension Node {
         report.paused = document.pause != nil
         report.pausedMillisecondsLeft = pauseLeft?.milliseconds
         report.overrides = document.overrides
+        report.scheduled = document.scheduled
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
         report.security = securityStatus(document)

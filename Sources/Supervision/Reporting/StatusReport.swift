@@ -131,10 +131,12 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var archive: ArchiveNews?
     /// Nil until an operator sets backups up.
     public var backup: BackupStatus?
+    /// Switchovers and restarts that wait for their time, the earliest first.
+    public var scheduled: [ScheduledCommand]?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
-            reason, document, overrides, security, archive, backup
+            reason, document, overrides, security, archive, backup, scheduled
         case systemIdentifier = "system_identifier"
         case primaryRegion = "primary_region"
         case leaseLeftMilliseconds = "lease_left_ms"
@@ -182,6 +184,7 @@ extension StatusReport {
         try keys.encode(security, forKey: .security)
         try keys.encode(archive, forKey: .archive)
         try keys.encode(backup, forKey: .backup)
+        try keys.encode(scheduled ?? [], forKey: .scheduled)
     }
 }
 

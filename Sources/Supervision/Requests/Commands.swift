@@ -80,6 +80,7 @@ extension Node {
     private mutating func decision(on command: Command) -> CommandAnswer {
         switch (command, document) {
         case (.stop, _): return beginShutdown()
+        case _ where isReleased: return .refused("the cluster is released")
         case (.forceQuorum(let region, let missing, let consent), _):
             return judgeNewGeneration(in: region, without: missing, consent)
         case (_, nil): return .tryAgain("no cluster yet")
@@ -96,6 +97,8 @@ extension Node {
         case (.configure(let change), let document?): return judgeSettings(change, document)
         case (.secure(let change), let document?): return judgeSecurity(change, document)
         case (.backup(let change), let document?): return judgeBackup(change, document)
+        case (.schedule(let change), let document?): return judgeSchedule(change, document)
+        case (.release(let dryRun), let document?): return judgeRelease(dryRun: dryRun, document)
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")

@@ -9,7 +9,8 @@ extension Rule {
     static let stopAfterHandover = Rule(
         name: "stop-after-handover", why: "A planned stop of the primary begins with a switchover.",
         applies: { node in
-            node.isStopping && node.isOpen && !node.switchover.isRunning && !node.isSwitchoverPending
+            node.isStopping && !node.isReleased && node.isOpen && !node.switchover.isRunning
+                && !node.isSwitchoverPending
                 && node.stopCandidate != nil
         },
         action: { node in
@@ -37,6 +38,7 @@ extension Rule {
         why: "A stopping leader releases its lease, so that the others need not wait for it to expire.",
         applies: {
             $0.isStopping && !$0.isAlive && $0.isLeader && $0.armedEpoch == nil && !$0.switchover.isRunning
+                && !$0.isReleased
         },
         action: { .release(to: $0.restartCandidate, "\($0.me) is being stopped") })
 
@@ -47,7 +49,7 @@ extension Rule {
 }
 
 extension Node {
-    var isStopping: Bool { requests.stoppingSince != nil }
+    var isStopping: Bool { requests.stoppingSince != nil || isReleased }
 
     mutating func beginShutdown() -> CommandAnswer {
         if !isStopping { record(.stopping, .notice, "\(me) was told to stop") }

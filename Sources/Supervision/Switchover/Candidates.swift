@@ -79,7 +79,7 @@ extension Node {
 
     /// Why a planned stop of the open primary happens without a switchover.
     var stopWithoutSwitchover: String? {
-        guard isStopping, holdsPrimacy, stopCandidate == nil else { return nil }
+        guard isStopping, !isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
         if isPaused { return "the cluster is paused" }
         let able: [MemberID] = candidates + spares
         if able.isEmpty { return "no member can take over" }

@@ -54,7 +54,8 @@ extension Rule {
                 return true
             }
             // A target that streams from a relay would miss the end of the WAL.
-            if node.document?.isMoving == true, !node.isConnected(run.target) { return true }
+            let mayCascade = node.document?.isMoving == true || node.view.hasCascades
+            if mayCascade, !node.isConnected(run.target) { return true }
             return !node.raft.holdsNewest(run.target)
         },
         action: {

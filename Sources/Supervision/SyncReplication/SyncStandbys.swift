@@ -81,6 +81,7 @@ extension Node {
         if member == me { return true }
         // The target of a switchover counts despite `nosync`, as a primary does.
         if record.tags.contains("nosync"), document.switchover?.target != member { return false }
+        if view.hasCascades, wantedCascade(of: record, document) != nil { return false }
         // The member lost its state, and is rejoining as a new instance.
         if pendingJoins.contains(where: { $0.member.id == member && $0.member.instance != record.instance }) {
             return false
@@ -126,7 +127,7 @@ extension Node {
     private func hasThreeValidMembers(_ document: ClusterDocument) -> Bool {
         document.members.count { member in
             member.kind == .data && !member.isLeaving && member.region == document.primaryRegion
-                && (member.id == me || keepsUp(member.id))
+                && (member.id == me || keepsUp(member.id) || streamsByCascade(member.id))
         } >= 3
     }
 

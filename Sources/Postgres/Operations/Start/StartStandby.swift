@@ -23,6 +23,8 @@ struct StartStandby {
         try ClosedStandby(instance: instance).forget()
         try Files.removeDurably(instance.data("recovery.signal"))
         try Files.replaceDurably(instance.standbySignal, [])
+        // The state file has what the agent needs of the history of adopted data.
+        try Files.removeDurably(instance.adoptedMarker)
         try Launcher(context: context).prepareStart(configuration)
         let control = try ControlData.read(instance)
         let removed = try context.wal.sanitize(

@@ -1,0 +1,2 @@
+/// Turns another manager's settings file into ours.
+public enum Import {}

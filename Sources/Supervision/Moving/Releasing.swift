@@ -1,0 +1,59 @@
+import Consensus
+
+// The end of a cluster: each agent stops its Postgres and exits, and the primary stays the primary
+// (protocol: Leaving).
+
+extension Rule {
+    static let announceRelease = Rule(
+        name: "announce-release",
+        why: "The leader of a released cluster stays until the members that it reaches have stopped.",
+        applies: { $0.isReleased && $0.isLeader && !$0.isAlive && !$0.membersStillRunning.isEmpty },
+        action: { node in
+            let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
+            return .wait("the cluster is released: waiting for \(names) to stop")
+        })
+}
+
+extension Node {
+    /// From here on no agent starts or promotes a Postgres, and the document no longer changes.
+    public var isReleased: Bool { view.isReleased }
+
+    fileprivate var membersStillRunning: [MemberID] {
+        document?.members.map(\.id).filter { member in
+            member != me && isReachable(member) && report(of: member)?.report.state != .stopped
+        } ?? []
+    }
+
+    mutating func judgeRelease(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+        if let reason = changesBlocked(document) { return .tryAgain(reason) }
+        guard isOpen, isClusterSettled else {
+            return .tryAgain("the voters or the synchronous standbys are being changed")
+        }
+        let others = document.members.filter { $0.id != me }
+        if let objection = others.lazy.compactMap(objectionToRelease).first { return objection }
+        if let objection = olderAgentObjection(document) { return objection }
+        let standbys = others.filter { $0.kind == .data }.map(\.id.name)
+        let lines =
+            ["\(me) becomes a plain primary"]
+            + standbys.map { "\($0) becomes a plain standby of \(me)" }
+            + ["Postgres and matriarchd stop on all members, and nothing fails over any more"]
+        if !dryRun {
+            var next = document
+            (next.isReleased, next.scheduled) = (true, [])
+            record(.clusterReleased, .warning, "the cluster is released: \(me) stays the primary")
+            drive(.propose(next))
+        }
+        return CommandAnswer(verdict: .accepted, lines: lines, target: me)
+    }
+
+    private func objectionToRelease(_ member: Member) -> CommandAnswer? {
+        guard isReachable(member.id), let report = report(of: member.id)?.report else {
+            return .refused(
+                "\(member.id) can't be reached: bring it back, or remove it if it is gone for good "
+                    + "(`matriarch member remove \(member.id)`)")
+        }
+        if member.kind == .witness || report.dataState == .valid && report.streaming { return nil }
+        let why = report.dataState == .valid ? "is not streaming" : report.dataState.condition
+        return .tryAgain("\(member.id) \(why)")
+    }
+}

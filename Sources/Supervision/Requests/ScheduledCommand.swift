@@ -1,0 +1,122 @@
+public import Consensus
+
+/// A switchover or a restart that waits for its time. The document only keeps it: no rule reads the wall
+/// clock, so the leader's agent watches the time and then gives the command as an operator would.
+public struct ScheduledCommand: Hashable, Codable, Sendable {
+    public enum Kind: String, Hashable, Codable, Sendable {
+        case switchover = "switchover"
+        case restart = "restart"
+    }
+
+    public var kind: Kind
+    /// In seconds since 1970.
+    public var at: Int64
+    /// The target of a switchover, or the member that restarts. Nil: the best candidate, or all members in
+    /// turn.
+    public var member: MemberID?
+    /// The region that a switchover moves the primary to.
+    public var region: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case kind = "kind"
+        case at = "at"
+        case member = "member"
+        case region = "region"
+    }
+
+    public init(_ kind: Kind, at: Int64, member: MemberID?, region: String? = nil) {
+        (self.kind, self.at, self.member, self.region) = (kind, at, member, region)
+    }
+
+    /// Without the time: "switchover to pg2".
+    public var text: String {
+        switch kind {
+        case .switchover:
+            "switchover" + ((member?.name ?? region.map { "region \($0)" }).map { " to \($0)" } ?? "")
+        case .restart: member.map { "restart of \($0)" } ?? "rolling restart"
+        }
+    }
+
+    /// A cluster keeps one switchover, one rolling restart, and one restart for each member.
+    fileprivate func competes(with other: ScheduledCommand) -> Bool {
+        kind == other.kind && (kind == .switchover || member == other.member)
+    }
+}
+
+public enum ScheduleChange: Hashable, Codable, Sendable {
+    case add(command: ScheduledCommand)
+    /// Ends the scheduled commands of a kind: those of `member`, or all.
+    case abort(kind: ScheduledCommand.Kind, member: MemberID?)
+    /// Takes a command that is due out of the document. Only one agent's request is accepted, so the command
+    /// runs once at most.
+    case take(command: ScheduledCommand)
+
+    private enum CodingKeys: String, CodingKey {
+        case add = "add"
+        case abort = "abort"
+        case take = "take"
+    }
+
+    private enum AddCodingKeys: String, CodingKey {
+        case command = "command"
+    }
+
+    private enum AbortCodingKeys: String, CodingKey {
+        case kind = "kind"
+        case member = "member"
+    }
+
+    private enum TakeCodingKeys: String, CodingKey {
+        case command = "command"
+    }
+}
+
+extension Node {
+    mutating func judgeSchedule(_ change: ScheduleChange, _ document: ClusterDocument) -> CommandAnswer {
+        if switchover.isRunning { return .tryAgain("a switchover is under way") }
+        guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
+        var next = document
+        let lines: [String]
+        switch change {
+        case .add(let command):
+            if let objection = objection(to: command, document) { return objection }
+            next.scheduled = (document.scheduled + [command]).sorted { $0.at < $1.at }
+            lines = ["a \(command.text) is scheduled"]
+        case .abort(let kind, let member):
+            let ended = document.scheduled.filter {
+                $0.kind == kind && (member == nil || $0.member == member)
+            }
+            if ended.isEmpty { return .refused("no such \(kind.rawValue) is scheduled") }
+            next.scheduled.removeAll(where: ended.contains)
+            lines = ended.map { "the scheduled \($0.text) is cancelled" }
+        case .take(let command):
+            guard document.scheduled.contains(command) else {
+                return .refused("the \(command.text) is not scheduled any more")
+            }
+            next.scheduled.removeAll { $0 == command }
+            lines = ["the scheduled \(command.text) is due"]
+        }
+        for line in lines { record(.scheduled, .notice, line) }
+        drive(.propose(next))
+        return CommandAnswer(verdict: .accepted, lines: lines)
+    }
+
+    private func objection(to command: ScheduledCommand, _ document: ClusterDocument) -> CommandAnswer? {
+        if let id = command.member {
+            guard let member = document.member(id) else { return .refused("\(id) is not a member") }
+            if member.kind == .witness { return .refused("\(id) is a witness: it runs no Postgres") }
+            if command.kind == .switchover, member.neverLeads {
+                return .refused("\(id) is tagged nofailover or priority=0")
+            }
+        }
+        if let region = command.region, !document.members.contains(where: { $0.region == region }) {
+            return .refused("no member is in region \(region)")
+        }
+        if let other = document.scheduled.first(where: command.competes) {
+            return .refused(
+                "a \(other.text) is scheduled already: cancel it with `matriarch \(other.kind.rawValue) --abort`"
+            )
+        }
+        return olderAgentObjection(document)
+    }
+}

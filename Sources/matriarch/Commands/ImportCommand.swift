@@ -1,0 +1,9 @@
+import Config
+import Control
+
+struct ImportCommand {
+    let conversation: Conversation
+    let configuration: Configuration
+
+    func run() -> ExitCode { .refused }
+}
