@@ -1,4 +1,4 @@
-public import Consensus
+import Consensus
 
 /// Where one timeline goes on from another, as a line of a history file says.
 public struct TimelineFork: Hashable, Codable, Sendable {
