@@ -11,6 +11,8 @@ public struct Invocation: Equatable, Sendable {
     public var config: String?
     /// What another program is to be given.
     public var rest: [String] = []
+    /// Empty unless it was typed in the words of another tool.
+    public var assumptions = Assumptions()
 
     public var wantsJSON: Bool { has("json") }
     public func has(_ flag: String) -> Bool { arguments[flag] != nil }
@@ -33,12 +35,22 @@ public struct UsageError: Error, Equatable, CustomStringConvertible {
 
 public enum ArgumentParser {
     /// Reads the arguments after the program's name. Flags may stand before, between and after a command's
-    /// words.
+    /// words. What is none of our commands may be a habit from patronictl or repmgr.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
+        do { return try parseOwn(arguments) } catch {
+            guard let translation = try HabitTranslation.of(arguments) else { throw error }
+            let parsed = try parseOwn(translation.arguments)
+            guard case .run(var invocation) = parsed else { return parsed }
+            invocation.assumptions = translation.assumptions
+            return .run(invocation)
+        }
+    }
+
+    private static func parseOwn(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         if arguments.isEmpty {
             throw UsageError(description: "a command is missing\n" + HelpText.pointer(for: nil))
         }
-        if arguments == ["--version"] { return .version }
+        if arguments == ["--version"] || arguments == ["-V"] { return .version }
         if arguments.count == 2, arguments[0] == "--generate",
             let generated = GeneratedText(rawValue: arguments[1])
         {
@@ -125,24 +137,12 @@ public enum ArgumentParser {
         return (words, flags, [])
     }
 
-    private static func takesValue(_ name: String) -> Bool {
+    static func takesValue(_ name: String) -> Bool {
         let flags = CommandTable.all.flatMap(\.flags) + CommandTable.commonFlags
         return flags.contains { $0.name == name && $0.value != nil }
     }
 
     // MARK: The command
-
-    /// The commands of Patroni, repmgr and Fly, and what does their work here.
-    private static let foreignCommands = [
-        "list": "use: matriarch status", "topology": "use: matriarch status --wide",
-        "cluster show": "use: matriarch status", "history": "use: matriarch events",
-        "cluster event": "use: matriarch events", "show-config": "use: matriarch config show",
-        "edit-config": "use: matriarch config set KEY=VALUE",
-        "logs": """
-        use: matriarch events (history of the cluster), journalctl -u matriarchd (agent's log), \
-        journalctl -u matriarch-guard (server log)
-        """,
-    ]
 
     /// The longest name that the words begin with.
     private static func command(
@@ -154,15 +154,13 @@ public enum ArgumentParser {
         }
         let typed = words.prefix(2).joined(separator: " ")
         let names = CommandTable.all.flatMap { [$0.name] + $0.aliases }
-        let inGroup = names.filter { $0.hasPrefix((words.first ?? "") + " ") }
+        let inGroup = (names + HabitTable.all.flatMap(\.names)).filter {
+            $0.hasPrefix((words.first ?? "") + " ")
+        }
         if !inGroup.isEmpty {
             throw UsageError(description: "\(typed): must be one of: \(inGroup.joined(separator: ", "))")
         }
         let first = words.first ?? ""
-        if let advice = foreignCommands[typed] ?? foreignCommands[first] {
-            let name = foreignCommands[typed] == nil ? first : typed
-            throw UsageError(description: "\(name): there is no such command\n\(advice)")
-        }
         let near = names.first { name in [first, typed].contains { Nearest.distance(name, $0) <= 2 } }
         let advice = near.map { "did you mean '\($0)'?" } ?? HelpText.pointer(for: nil)
         throw UsageError(description: "\(first): there is no such command\n\(advice)")

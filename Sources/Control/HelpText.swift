@@ -10,6 +10,7 @@ public enum HelpText {
             usage: matriarch COMMAND [FLAG…]
 
             Run it on any member: the local agent answers, or forwards the command to the leader.
+            Commands of patronictl and repmgr, such as `list` and `cluster show`, work too or name ours.
 
             commands:
             \(columns(rows))

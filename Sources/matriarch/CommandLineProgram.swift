@@ -35,7 +35,7 @@ enum CommandLineProgram {
             Transcript.complain("matriarch: --config \(path): there is no such file\n")
             return .configuration
         }
-        let code = run(invocation, sources, .readLeniently(sources))
+        let code = settleAndRun(invocation, sources, .readLeniently(sources))
         // A running agent answers even if its file has been broken since. When no agent answers, errors in
         // the file are reported as the cause.
         guard code == .unreachable, case .refused(let errors) = Configuration.read(sources) else {
@@ -43,6 +43,23 @@ enum CommandLineProgram {
         }
         for error in errors { Transcript.complain("matriarch: \(error)\n") }
         return .configuration
+    }
+
+    /// Compares what a habit of another tool assumes with the cluster, before the command runs.
+    private static func settleAndRun(
+        _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
+    ) -> ExitCode {
+        for note in invocation.assumptions.notes { Transcript.complain("note: \(note)\n") }
+        guard invocation.assumptions.needsStatus || invocation.namesAsMember(configuration.clusterName) else {
+            return run(invocation, sources, configuration)
+        }
+        let socketPath = ControlServer.socketPath(configuration.runtimeDirectory)
+        var poller = StatusPoller(Conversation(socketPath: socketPath, invocation: invocation))
+        guard let status = poller.poll() else { return poller.code }
+        do { return run(try invocation.settled(by: status), sources, configuration) } catch {
+            Transcript.complain("matriarch: \(error)\n")
+            return error.exitCode
+        }
     }
 
     private static func run(

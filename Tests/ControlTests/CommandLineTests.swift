@@ -56,10 +56,6 @@ struct ArgumentParserTests {
         (["--json"], "a command is missing\nsee: matriarch --help"),
         (["stauts"], "stauts: there is no such command\ndid you mean 'status'?"),
         (["frobnicate"], "frobnicate: there is no such command\nsee: matriarch --help"),
-        (["list"], "list: there is no such command\nuse: matriarch status"),
-        (["history", "main"], "history: there is no such command\nuse: matriarch events"),
-        (["cluster", "show"], "cluster show: there is no such command\nuse: matriarch status"),
-        (["show-config"], "show-config: there is no such command\nuse: matriarch config show"),
         (["member", "preview", "pg2"], "member preview: must be one of: \(memberCommands)"),
         (["member"], "member: must be one of: \(memberCommands)"),
         (["member", "kill"], "member kill: must be one of: \(memberCommands)"),
@@ -85,12 +81,6 @@ struct ArgumentParserTests {
     ])
     func whatMakesNoSenseIsExplained(arguments: [String], message: String) {
         #expect(throws: UsageError(description: message)) { try ArgumentParser.parse(arguments) }
-    }
-
-    @Test(arguments: [("logs", "journalctl -u matriarchd"), ("topology", "matriarch status --wide")])
-    func aCommandOfAnotherToolLeadsToOurs(word: String, advice: String) {
-        let error = #expect(throws: UsageError.self) { try ArgumentParser.parse([word]) }
-        #expect(error?.description.contains(advice) == true)
     }
 
     @Test func helpIsFoundHoweverItIsAskedFor() throws {

@@ -1,0 +1,72 @@
+public import Supervision
+
+/// What a command line of patronictl or repmgr says of the cluster. The status must bear it out before the
+/// command runs.
+public struct Assumptions: Equatable, Sendable {
+    /// The member that a switchover makes the primary.
+    enum Target: Equatable {
+        case thisNode
+        /// patronictl's first operand names the cluster, and ours a member.
+        case clusterOrMember(String)
+    }
+
+    var cluster: String?
+    var primary: String?
+    var target: Target?
+    /// An operand that patronictl would read as the cluster's name, and so as all members.
+    var member: String?
+    /// For stderr: where the command does less than was typed.
+    public internal(set) var notes: [String] = []
+
+    public var needsStatus: Bool { cluster != nil || primary != nil || target != nil || member != nil }
+
+    static func oneMember(_ command: String) -> String {
+        "name one member: matriarch \(command) NODE"
+            + (command == "restart" ? "; for all, use: matriarch restart --rolling" : "")
+    }
+}
+
+extension Invocation {
+    /// Whether it restarts or clones a member of that name. patronictl has the cluster's name in that place.
+    public func namesAsMember(_ name: String) -> Bool {
+        [.restart, .reinit].contains(entry.id) && self["node"] == name
+    }
+
+    /// The invocation with the target that its assumptions mean, if they hold in this cluster.
+    public func settled(by status: StatusReport) throws(SettingsRefusal) -> Invocation {
+        let members = status.members.map(\.name)
+        func usage(_ text: String) -> SettingsRefusal { SettingsRefusal(description: text, exitCode: .usage) }
+        if let name = assumptions.cluster, name != status.cluster {
+            throw usage("'\(name)' is not the name of this cluster, which is \(status.cluster)")
+        }
+        if assumptions.member == status.cluster
+            || namesAsMember(status.cluster) && !(members + [status.node]).contains(status.cluster)
+        {
+            throw usage("\(status.cluster) is the cluster; \(Assumptions.oneMember(typedName))")
+        }
+        if let name = assumptions.primary, let primary = status.primary, name != primary {
+            throw SettingsRefusal(
+                description: "\(name) is not the primary, \(primary) is: nothing was changed")
+        }
+        var target: String?
+        switch assumptions.target {
+        case nil: break
+        case .thisNode: target = status.node
+        case .clusterOrMember(status.cluster) where has("to") || !members.contains(status.cluster): break
+        case .clusterOrMember(status.cluster):
+            throw usage("\(status.cluster) is the cluster and a member: use --to NODE, or no name")
+        case .clusterOrMember(let name):
+            guard members.contains(name) else {
+                throw usage(
+                    "'\(name)' is neither this cluster (\(status.cluster)) nor one of its members "
+                        + "(\(members.joined(separator: ", "))); use: matriarch \(typedName) --to NODE")
+            }
+            target = name
+        }
+        var settled = self
+        if let target, let other = settled.arguments.updateValue(target, forKey: "to"), other != target {
+            throw usage("both \(target) and \(other) are to become the primary: use --to NODE alone")
+        }
+        return settled
+    }
+}
