@@ -5,7 +5,7 @@ extension StatusReport {
 
     /// The problems of the cluster that need an operator, as one node sees them.
     public var findings: [Finding] {
-        let found = clusterFindings + members.flatMap(findings)
+        let found = clusterFindings + members.flatMap(findings) + members.compactMap(sourceFinding)
         let well = Finding(.ok, "cluster", "all members are healthy, and the primary accepts writes")
         return (found.isEmpty ? [well] : found) + backupFindings
     }
@@ -59,6 +59,24 @@ extension StatusReport {
         ]
     }
 
+    /// A tag `replicatefrom` that can't be followed.
+    private func sourceFinding(_ member: Line) -> Finding? {
+        guard let name = member.taggedSource else { return nil }
+        let problem: String
+        switch members.first(where: { $0.name == name }) {
+        case nil: problem = "\(name) is not a member"
+        case _ where name == member.name: problem = "it names the member itself"
+        case let source? where source.role == .witness: problem = "\(name) is a witness"
+        case let source? where source.taggedSource != nil:
+            problem = "\(name) has such a tag too, and chains are not followed"
+        default: return nil
+        }
+        return Finding(
+            .warning, "tags", "replicatefrom=\(name): \(problem)",
+            remedy: "change tags in matriarch.conf on \(member.name), and reload matriarchd there",
+            node: member.name)
+    }
+
     private func findings(_ member: Line) -> [Finding] {
         func finding(_ severity: Finding.Severity, _ subject: String, _ text: String, _ remedy: String)
             -> Finding
@@ -110,5 +128,13 @@ extension StatusReport {
                     "matriarch explain \(member.name)"))
         }
         return found
+    }
+}
+
+extension StatusReport.Line {
+    /// The name in the member's tag `replicatefrom=NODE`.
+    public var taggedSource: String? {
+        let prefix = "replicatefrom="
+        return tags.first { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
     }
 }

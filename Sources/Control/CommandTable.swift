@@ -115,6 +115,8 @@ public enum CommandTable {
     private static let dryRun = CommandFlag("dry-run", help: "only say what would be done")
     private static let yes = CommandFlag("yes", help: "agree to the loss without being asked, for scripts")
     private static let consent = CommandFlag("yes", help: "do not ask before automatic failover ends")
+    private static let at = CommandFlag(
+        "at", "TIME", help: "not now but then: '2026-12-18 02:00', '02:00' or 'in 2h'")
     private static let target = CommandFlag(
         "to", "NODE", help: "the member to promote; the best one when left out")
 
@@ -159,7 +161,10 @@ public enum CommandTable {
             flags: [
                 target,
                 CommandFlag("region", "REGION", help: "as `matriarch region move REGION`"),
-                CommandFlag("abort", help: "cancel a switchover that has not stopped the primary yet"),
+                at,
+                CommandFlag(
+                    "abort", help: "cancel a switchover that has not stopped the primary yet, or is scheduled"
+                ),
                 dryRun, CommandFlag("force", help: "promote a standby though commits may be lost"), yes,
                 noWait,
             ],
@@ -247,7 +252,10 @@ public enum CommandTable {
                 and restarts the former primary. Settings that wait for a restart take effect.
                 """,
             operand: CommandOperand("NODE", required: false),
-            flags: [CommandFlag("rolling", help: "all members, one after the other, the primary last")],
+            flags: [
+                CommandFlag("rolling", help: "all members, one after the other, the primary last"), at,
+                CommandFlag("abort", help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
+            ],
             isReadOnly: false, place: .agent, exits: changing),
         CommandEntry(
             id: .pause, aliases: [], summary: "Suspend automatic failover until `matriarch resume`.",

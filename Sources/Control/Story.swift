@@ -75,7 +75,9 @@ public enum HistoryEntry: Hashable, Sendable {
 
 extension LoggedEvent {
     /// What an operator changed, and what the agent did to data or settings beside the steps of a takeover.
-    private static let weighty: [EventKind] = [.note, .settings, .reinit, .memberLeaving, .failoverLoopOver]
+    private static let weighty: [EventKind] = [
+        .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled,
+    ]
 
     /// Nothing that anybody has to know of when all went well.
     public var isRoutine: Bool {

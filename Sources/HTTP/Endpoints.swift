@@ -49,6 +49,9 @@ enum Endpoints {
         HTTPEndpoint("/history", summary: "the timelines, in the form of Patroni") { report, _ in
             .json(200, encode(PatroniDocuments.history(report)))
         },
+        HTTPEndpoint("/config", summary: "the cluster-wide settings, in the form of Patroni") { report, _ in
+            report.config().map { .json(200, encode($0)) } ?? .text(503, "this node has no cluster yet\n")
+        },
         HTTPEndpoint("/flycheck/pg", summary: "Postgres, line by line", answer: FlyChecks.postgres),
         HTTPEndpoint("/flycheck/vm", summary: "the machine, line by line", answer: FlyChecks.machine),
         HTTPEndpoint("/flycheck/role", summary: "the role in one word", answer: FlyChecks.role),
@@ -76,6 +79,13 @@ enum Endpoints {
         },
     ]
 
+    /// The paths that change something in Patroni, and what does that here.
+    static let commands = [
+        "/config": "matriarch config set KEY=VALUE", "/switchover": "matriarch switchover",
+        "/failover": "matriarch failover", "/restart": "matriarch restart",
+        "/reinitialize": "matriarch reinit NODE", "/reload": "systemctl reload matriarchd",
+    ]
+
     /// The row for a path. Paths are matched whole: a monitor that asks for something else must not get a
     /// 200.
     static func find(_ path: String) -> HTTPEndpoint? { all.first { $0.paths.contains(path) } }
@@ -93,7 +103,7 @@ enum Endpoints {
     private static func status(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
         var status = report.status
         status.writable = status.writable && request.now < min(report.validUntil, report.statusWritableUntil)
-        return .json(200, encode(status))
+        return .json(200, encode(DatedStatus(status)))
     }
 
     private static func metrics(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {

@@ -38,6 +38,8 @@ public struct HTTPReport: Sendable {
     public var copied: (bytes: UInt64, total: UInt64)?
     /// Why things are as they are; worked out only for who asks. Nil before the first report.
     public var explain: (@Sendable () -> Explanation)?
+    /// The cluster-wide settings, worked out only for who asks; nil while this node is in no cluster.
+    public var config: @Sendable () -> PatroniConfig? = { nil }
     /// Put in by whoever samples Postgres; nil while it can't be asked.
     public var statistics: PostgresStatistics?
     /// The newest that this node recorded, oldest first.

@@ -127,6 +127,10 @@ public final class HTTPServer {
         _ context: Context, _ method: String, _ path: String, _ request: OpaquePointer
     ) {
         if let response = HeldRequest.response(for: request) { return reply(request, response) }
+        if !["GET", "HEAD", "OPTIONS"].contains(method), let command = Endpoints.commands[path] {
+            let text = "\(method) is not allowed: this port is read-only; use: \(command)\n"
+            return reply(request, .text(405, text), allow: methods)
+        }
         guard let endpoint = Endpoints.find(path) else { return reply(request, Endpoints.notFound()) }
         let report = context.report()
         let asked = HTTPRequest(path: path, arguments: arguments(of: request), now: BootClock.now())

@@ -121,7 +121,7 @@ struct Page {
         let verdict = verdict
         return """
             <section id="verdict" class="\(verdict.tone)"><h1>\(verdict.title)</h1>
-            <p>\(verdict.text)</p>\(paused)\(backupTroubles)</section>
+            <p>\(verdict.text)</p>\(paused)\(scheduled)\(backupTroubles)</section>
             """
     }
 
@@ -129,6 +129,10 @@ struct Page {
         status.paused
             ? "<p class=\"remedy\">Paused: no automatic failover until <code>matriarch resume</code>.</p>"
             : .none
+    }
+
+    private var scheduled: [HTML] {
+        (status.scheduled ?? []).map { "<p>Scheduled: \($0.text) at \($0.time).</p>" }
     }
 
     // MARK: facts

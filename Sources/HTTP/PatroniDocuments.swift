@@ -1,3 +1,4 @@
+internal import Consensus
 internal import FoundationEssentials
 internal import Supervision
 internal import Synchronization
@@ -69,11 +70,19 @@ enum PatroniDocuments {
                 port: line.postgresPort, timeline: line.timeline,
                 lag: line.name == status.primary ? nil : line.lagBytes, lsn: line.lsn?.bytes,
                 tags: line.tags.isEmpty ? nil : tags(line.tags),
-                pendingRestart: line.pendingRestart ? true : nil)
+                pendingRestart: line.pendingRestart ? true : nil,
+                scheduledRestart: restart(of: line, status).map { ["schedule": $0.time] })
         }
+        let later = status.scheduled?.first { $0.kind == .switchover }
         return ClusterDocument(
             members: members, scope: status.cluster, pause: status.paused ? true : nil,
-            scheduledSwitchover: status.switchoverTo.map { .init(from: status.primary, to: $0) })
+            scheduledSwitchover: status.switchoverTo.map { .init(at: nil, from: status.primary, to: $0) }
+                ?? later.map { .init(at: $0.time, from: status.primary, to: $0.member?.name) })
+    }
+
+    private static func restart(of line: StatusReport.Line, _ status: StatusReport) -> ScheduledCommand? {
+        guard line.role != .witness else { return nil }
+        return status.scheduled?.first { $0.kind == .restart && ($0.member?.name ?? line.name) == line.name }
     }
 
     /// `/history`: timeline, where it ended, why.
@@ -206,16 +215,19 @@ private struct ClusterDocument: Encodable {
         let lsn: UInt64?
         let tags: [String: TagValue]?
         let pendingRestart: Bool?
+        let scheduledRestart: [String: String]?
 
         enum CodingKeys: String, CodingKey {
             case name, role, state, host, port, timeline, lag, lsn, tags
+            case scheduledRestart = "scheduled_restart"
             case pendingRestart = "pending_restart"
         }
     }
 
     struct Switchover: Encodable {
+        let at: String?
         let from: String?
-        let to: String
+        let to: String?
     }
 
     let members: [Member]

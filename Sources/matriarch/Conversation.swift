@@ -113,7 +113,7 @@ struct Conversation {
 
     /// The arguments that go to the agent, without the flags that only the command line acts on.
     var agentArguments: [String: String] {
-        let ours = ["all", "json", "watch", "no-wait", "rolling", "yes"]
+        let ours = ["all", "json", "watch", "no-wait", "yes"]
         return invocation.arguments.filter { !ours.contains($0.key) }
     }
 }

@@ -76,7 +76,7 @@ struct EndpointTests {
     func completeness() {
         let tested = Set(Self.table.flatMap(\.paths))
         for path in Endpoints.all.flatMap(\.paths)
-        where !["/flycheck/", "/ui", "/lsn"].contains(where: path.hasPrefix) {
+        where !["/flycheck/", "/ui", "/lsn", "/config"].contains(where: path.hasPrefix) {
             #expect(tested.contains(path), "\(path) is not tested")
         }
     }

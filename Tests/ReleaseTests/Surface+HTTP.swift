@@ -1,3 +1,4 @@
+import Consensus
 import Control
 import Supervision
 import Testing
@@ -70,6 +71,11 @@ extension Surface {
         (report.copy, report.tags, report.reason) = (.required, ["zone=a"], "a reason")
         let explanation = try filled(Explanation.self)
         report.explain = { explanation }
+        report.config = {
+            PatroniConfig(
+                timings: Timings(lease: .seconds(5)), mode: .quorum, maximumLagOnFailover: 1, isPaused: false,
+                parameters: [])
+        }
         report.events = [try filled(LoggedEvent.self)]
         let rows: [[[String?]]] = [
             [["9", "3", "100"]], [["2026-01-01 00:00:00+00", "1\t0/5000148\tno recovery target specified"]],

@@ -20,7 +20,7 @@ struct ChangeCommand {
     ///   - closing: the line that is printed when the change is made.
     ///   - isRepeatable: whether the request may be sent again after a change of leader. A change that only
     ///     the old leader knew of is lost, and the status does not show that.
-    func run(closing: String, isRepeatable: Bool = false, _ isDone: (StatusReport) -> Bool) -> ExitCode {
+    func run(closing: String?, isRepeatable: Bool = false, _ isDone: (StatusReport) -> Bool) -> ExitCode {
         let (code, accepted) = conversation.askForChange(conversation.agentArguments)
         guard let accepted else { return code }
         conversation.show(accepted)
@@ -43,14 +43,14 @@ struct ChangeCommand {
     }
 
     /// - Parameter outcome: what a status says of how the change ended; nil while it goes on.
-    private func follow(_ closing: String, _ outcome: (StatusReport) -> ExitCode?) -> ExitCode {
+    private func follow(_ closing: String?, _ outcome: (StatusReport) -> ExitCode?) -> ExitCode {
         let end = BootClock.now() + timeout
         var poller = StatusPoller(conversation)
         var told: String?
         while true {
             let report = poller.poll()
             if let report, let code = outcome(report) {
-                if code == .done { conversation.tell(closing) }
+                if code == .done, let closing { conversation.tell(closing) }
                 return code
             }
             if let progress = report.flatMap(progress), progress != told {

@@ -19,11 +19,8 @@ struct FailoverCommand {
     init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run() -> ExitCode {
-        if invocation.has("abort") {
-            return ChangeCommand(conversation).run(closing: "No switchover is under way") {
-                $0.switchoverTo == nil
-            }
-        }
+        if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
+        if invocation.has("abort") { return ScheduleCommand(conversation).abortSwitchover() }
         var poller = StatusPoller(conversation)
         guard let before = poller.poll() else { return poller.code }
         if !before.writable, invocation.has("force") {

@@ -16,6 +16,12 @@ struct RestartCommand {
 
     func run() -> ExitCode {
         let invocation = conversation.invocation
+        if invocation["node"] != nil, invocation.has("rolling") {
+            Transcript.complain("matriarch: NODE and --rolling exclude each other\n")
+            return .usage
+        }
+        if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
+        if invocation.has("abort") { return ScheduleCommand(conversation).abortRestart() }
         guard invocation.has("rolling") else {
             if let name = invocation["node"], let objection = objection(to: name) {
                 Transcript.complain("matriarch: \(objection)\n")
@@ -24,10 +30,6 @@ struct RestartCommand {
             let (code, accepted) = ask(invocation["node"])
             if let accepted { conversation.show(accepted) }
             return code
-        }
-        if invocation["node"] != nil {
-            Transcript.complain("matriarch: NODE and --rolling exclude each other\n")
-            return .usage
         }
         var done = CommandAnswer(verdict: .accepted)
         let code = roll { line in

@@ -65,6 +65,9 @@ struct StatusView {
             lines += screen.hang(screen.paint(warning, .bad), behind: "")
         }
         if let target = report.switchoverTo { lines.append("Switchover to \(target) under way") }
+        for command in report.scheduled ?? [] {
+            lines += screen.hang("\(command.text) at \(command.date)", behind: "Scheduled: ")
+        }
         if let reason = report.reason {
             lines += screen.hang("\(report.node) waits: \(reason) [\(report.rule)]", behind: "")
         }
@@ -154,6 +157,12 @@ struct StatusView {
         var remarks = [member.reason].compactMap(\.self)
         // An unreachable member fails all checks for lack of a report.
         if member.reachable { remarks += member.checks.failing.map(StatusView.failure) }
+        if member.role == .replica, member.serving, let upstream = member.upstream,
+            let primary = report.primary,
+            upstream != primary, isWide || member.taggedSource != nil
+        {
+            remarks.append("streams from \(upstream)")
+        }
         if member.pendingRestart {
             let verb = member.pendingSettings.count == 1 ? "waits" : "wait"
             remarks.append(

@@ -48,13 +48,16 @@ final class ControlHandler: ControlServerDelegate {
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: request, id: id, server: server)
+        let schedule = ScheduleRequest(call: call, node: node)
         switch entry.id {
         case .status: status(call)
         case .explain: explain(call)
         case .doctor: doctor(call)
         case .memberList: members(call)
         case .events: events(id, arguments)
+        case .failover where arguments["at"] != nil: schedule.addSwitchover()
         case .failover where arguments["force"] != nil: forceFailover(call)
+        case .failover where arguments["abort"] != nil: schedule.abortSwitchover()
         case .failover, .regionMove: failover(call)
         case .quorumForce: forceQuorum(call)
         case .memberPreview: preview(call, of: arguments["command"])
@@ -65,6 +68,8 @@ final class ControlHandler: ControlServerDelegate {
         case .memberPromoteVoter: call.submit(.promoteVoter(member(in: arguments)))
         case .memberDemoteVoter: call.submit(.demoteVoter(member(in: arguments)))
         case .reinit: call.submit(.reinitialize(member(in: arguments)))
+        case .restart where arguments["abort"] != nil: schedule.abortRestart()
+        case .restart where arguments["at"] != nil: schedule.addRestart()
         case .restart: call.submit(.restartPostgres(member(in: arguments)))
         case .pause: pause(call)
         case .resume: call.submit(.resume)
@@ -89,7 +94,7 @@ final class ControlHandler: ControlServerDelegate {
     func controlClientLeft(_ id: ControlRequestID) { followers[id] = nil }
 
     private func status(_ call: ControlCall) {
-        call.reply(node.status())
+        call.reply(DatedStatus(node.status()))
     }
 
     private func doctor(_ call: ControlCall) {
@@ -235,7 +240,6 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func failover(_ call: ControlCall) {
-        if call.arguments["abort"] != nil { return call.submit(.callOff) }
         let target = call.arguments["to"].map { MemberID($0) }
         let command = Command.switchover(
             target: target, region: call.arguments["region"], dryRun: call.arguments["dry-run"] != nil,

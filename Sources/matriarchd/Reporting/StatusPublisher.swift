@@ -151,6 +151,9 @@ final class StatusPublisher {
         report.copied = copied.map { ($0.bytes, $0.total) }
         report.takeovers = takeovers
         report.explain = { node.explanation(at: now) }
+        report.config = { [document = node.document, timings = node.timings, isPaused = status.paused] in
+            document.map { StatusPublisher.config(of: $0, timings, isPaused: isPaused) }
+        }
         report.leaseSeconds = Double(lease.milliseconds) / 1000
         report.events = events
         report.news = news
@@ -158,6 +161,16 @@ final class StatusPublisher {
         report.port = port
         report.reason = status.reason
         return report
+    }
+
+    /// HTTP has no authentication, so a setting that may hold a secret is left out.
+    private static func config(of document: ClusterDocument, _ timings: Timings, isPaused: Bool)
+        -> PatroniConfig
+    {
+        PatroniConfig(
+            timings: timings, mode: document.durability.mode,
+            maximumLagOnFailover: document.maximumLagOnFailover, isPaused: isPaused,
+            parameters: document.postgresSettings.filter { !SecretSettings.contains($0.name) })
     }
 
     /// Whether commits wait for this node. While the set of synchronous standbys changes, only what both sets

@@ -88,6 +88,8 @@ final class Agent {
         secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
         helpers.backups.submit { [unowned self] in request($0, $1) }
+        helpers.schedule.request = { [unowned self] in request($0, $1) }
+        helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         followSecret()
         publisher.show(journal.newest)
     }
@@ -140,6 +142,7 @@ final class Agent {
         hooks.note(local.node.roleForOthers, local.configuration, term: local.node.term)
         reportDifferences()
         helpers.backups.follow()
+        helpers.schedule.follow()
         gatherNewsOfNewPrimary()
     }
 

@@ -1,0 +1,39 @@
+internal import Consensus
+internal import Platform
+public import Supervision
+
+/// The JSON of `matriarch status --json` and `/status`: the report, whose scheduled commands have their
+/// `time` as a date besides `at` in seconds. It reads back as a `StatusReport`.
+public struct DatedStatus: Encodable {
+    private struct Entry: Encodable {
+        let command: ScheduledCommand
+
+        private enum CodingKeys: String, CodingKey { case kind, at, time, member, region }
+
+        func encode(to encoder: any Encoder) throws {
+            var keys = encoder.container(keyedBy: CodingKeys.self)
+            try keys.encode(command.kind, forKey: .kind)
+            try keys.encode(command.at, forKey: .at)
+            try keys.encode(command.time, forKey: .time)
+            try keys.encode(command.member, forKey: .member)
+            try keys.encode(command.region, forKey: .region)
+        }
+    }
+
+    private enum CodingKeys: String, CodingKey { case scheduled }
+
+    private let report: StatusReport
+
+    public init(_ report: StatusReport) { self.report = report }
+
+    public func encode(to encoder: any Encoder) throws {
+        try report.encode(to: encoder)
+        var keys = encoder.container(keyedBy: CodingKeys.self)
+        try keys.encode((report.scheduled ?? []).map(Entry.init), forKey: .scheduled)
+    }
+}
+
+extension ScheduledCommand {
+    /// `2026-11-21T02:00:00Z`
+    var time: String { WallClock.iso8601((at, 0)).prefix(19) + "Z" }
+}

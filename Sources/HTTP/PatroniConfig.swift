@@ -1,0 +1,63 @@
+public import Consensus
+public import Supervision
+
+/// `/config`: the cluster-wide settings under the names of Patroni's dynamic configuration.
+public struct PatroniConfig: Encodable, Sendable {
+    private struct Postgres: Encodable {
+        let parameters: [String: Value]
+        let usesRewind = true
+        let usesSlots = true
+
+        enum CodingKeys: String, CodingKey {
+            case parameters
+            case usesRewind = "use_pg_rewind"
+            case usesSlots = "use_slots"
+        }
+    }
+
+    /// A whole number is written as one, unless that would change its digits: `0600` is octal to Postgres.
+    private struct Value: Encodable {
+        let text: String
+
+        func encode(to encoder: any Encoder) throws {
+            guard let number = Int(text), String(number) == text else { return try text.encode(to: encoder) }
+            try number.encode(to: encoder)
+        }
+    }
+
+    private let ttl: Int64
+    private let loopWait: Int64
+    private let retryTimeout: Int64
+    private let maximumLagOnFailover: UInt64
+    private let isSynchronous: Bool
+    private let isStrict: Bool
+    private let pause: Bool
+    private let postgresql: Postgres
+
+    private enum CodingKeys: String, CodingKey {
+        case ttl, pause, postgresql
+        case loopWait = "loop_wait"
+        case retryTimeout = "retry_timeout"
+        case maximumLagOnFailover = "maximum_lag_on_failover"
+        case isSynchronous = "synchronous_mode"
+        case isStrict = "synchronous_mode_strict"
+    }
+
+    /// - Parameter parameters: the settings of Postgres that anybody may read.
+    public init(
+        timings: Timings, mode: Durability.Mode, maximumLagOnFailover: UInt64, isPaused: Bool,
+        parameters: [PostgresSetting]
+    ) {
+        // Patroni's times are whole seconds, and none is 0.
+        func seconds(_ length: Duration) -> Int64 { max(1, (length.milliseconds + 500) / 1000) }
+        ttl = seconds(timings.lease)
+        loopWait = seconds(timings.heartbeat)
+        retryTimeout = seconds(timings.roundTripBudget)
+        self.maximumLagOnFailover = maximumLagOnFailover
+        isSynchronous = mode == .quorum || mode == .quorumStrict
+        isStrict = mode == .quorumStrict
+        pause = isPaused
+        postgresql = Postgres(
+            parameters: Dictionary(parameters.map { ($0.name, Value(text: $0.value)) }) { $1 })
+    }
+}

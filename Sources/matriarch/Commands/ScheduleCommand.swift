@@ -1,0 +1,82 @@
+import Consensus
+import Control
+import Platform
+import Postgres
+import Supervision
+
+/// `--at` and `--abort` of `matriarch switchover` and `matriarch restart`.
+struct ScheduleCommand {
+    let conversation: Conversation
+    private var invocation: Invocation { conversation.invocation }
+    private var kind: ScheduledCommand.Kind { invocation.entry.id == .restart ? .restart : .switchover }
+
+    init(_ conversation: Conversation) { self.conversation = conversation }
+
+    func schedule(at text: String) -> ExitCode {
+        if let flag = ["abort", "force"].first(where: invocation.has) {
+            Transcript.complain("matriarch: --at and --\(flag) exclude each other\n")
+            return .usage
+        }
+        let time: ScheduleTime
+        do { time = try ScheduleTime(text) } catch {
+            Transcript.complain("matriarch: --at \(error)\n")
+            return .usage
+        }
+        if let zone = time.assumedZone {
+            let line = "'\(text)' is read in the time zone \(zone)"
+            if invocation.wantsJSON {
+                Transcript.complain("note: \(line)\n")
+            } else {
+                conversation.tell(line)
+            }
+        }
+        if invocation.has("dry-run") {
+            let date = ScheduledCommand(kind, at: time.seconds, member: nil).date
+            conversation.tell("Would schedule a switchover for \(date). If it were due now:")
+            return FailoverCommand(conversation(at: nil)).run()
+        }
+        var isLost = false
+        let code = ChangeCommand(conversation(at: time.seconds)).run(closing: nil) { report in
+            let isKept = report.scheduled?.contains { $0.kind == kind && $0.at == time.seconds } == true
+            isLost = !isKept && RestoreTime.now < RestoreTime(seconds: time.seconds)
+            return true
+        }
+        guard code == .done else { return code }
+        if isLost {
+            Transcript.complain(
+                "matriarch: the cluster has not kept the \(kind.rawValue): schedule it again\n")
+            return .tryAgain
+        }
+        conversation.tell("`matriarch \(kind.rawValue) --abort` cancels it")
+        return .done
+    }
+
+    func abortRestart() -> ExitCode {
+        ChangeCommand(conversation).run(closing: nil) { report in
+            let name = invocation["node"]
+            return report.scheduled?.contains { $0.kind == .restart && $0.member?.name == name } != true
+        }
+    }
+
+    /// Cancels the switchover that is under way, and otherwise the one that is scheduled.
+    func abortSwitchover() -> ExitCode {
+        var waiting: ScheduledCommand?
+        let code = ChangeCommand(conversation).run(closing: "No switchover is under way") { report in
+            waiting = report.scheduled?.first { $0.kind == .switchover }
+            return report.switchoverTo == nil
+        }
+        if code == .done, let waiting {
+            Transcript.complain(
+                "warning: a \(waiting.text) is still scheduled for \(waiting.date): give --abort again to "
+                    + "cancel it\n")
+        }
+        return code
+    }
+
+    /// The agent gets the time in seconds since 1970, as its time zone may be another.
+    private func conversation(at seconds: Int64?) -> Conversation {
+        var changed = invocation
+        changed.arguments["at"] = seconds.map(String.init)
+        return Conversation(socketPath: conversation.socketPath, invocation: changed)
+    }
+}

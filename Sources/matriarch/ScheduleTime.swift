@@ -1,0 +1,68 @@
+import Postgres
+
+/// The value of `--at`: a time as `restore --to-time` reads it, `in 2h`, or the next `02:00`.
+struct ScheduleTime: Equatable {
+    struct Refusal: Error, CustomStringConvertible { let description: String }
+
+    /// A later time is more likely a mistyped year than a plan.
+    private static let mostDays: Int64 = 366
+    private static let day: Int64 = 86400
+    private static let forms =
+        "write it like '2026-12-18 02:00', '2026-12-18T02:00+01:00', '02:00' or 'in 2h'"
+
+    /// Since 1970.
+    let seconds: Int64
+    /// The time zone that was taken for a text without one.
+    let assumedZone: String?
+
+    init(_ text: String, now: RestoreTime = .now, zone: RestoreTime.Zone = RestoreTime.localZone)
+        throws(Refusal)
+    {
+        let words = text.split(whereSeparator: \.isWhitespace).joined(separator: " ").lowercased()
+        let time: RestoreTime
+        if words.hasPrefix("in "), let back = try? RestoreTime.read(words.dropFirst(3) + " ago", now: now) {
+            (time, assumedZone) = (
+                RestoreTime(microseconds: 2 * now.microseconds - back.time.microseconds), nil
+            )
+        } else if let clock = words.prefixMatch(of: #/([01]?[0-9]|2[0-3]):[0-5][0-9]/#) {
+            (time, assumedZone) = try Self.next(words, clock: clock.0, now: now, zone: zone)
+        } else {
+            (time, assumedZone) = try Self.read(text, now: now, zone: zone)
+        }
+        guard time > now else { throw Refusal(description: "'\(text)' is in the past: it is \(now) now") }
+        guard time.microseconds - now.microseconds <= Self.mostDays * Self.day * 1_000_000 else {
+            throw Refusal(description: "'\(text)' is more than \(Self.mostDays) days ahead")
+        }
+        seconds = (time.microseconds + 999_999) / 1_000_000
+    }
+
+    private static func read(_ text: String, now: RestoreTime, zone: RestoreTime.Zone) throws(Refusal)
+        -> (time: RestoreTime, assumedZone: String?)
+    {
+        do { return try RestoreTime.read(text, now: now, zone: zone) } catch {
+            // The examples of a restore lie in the past.
+            let isShapeless = "\(error)".contains("' is not a time")
+            throw Refusal(description: isShapeless ? "'\(text)' is not a time: \(forms)" : "\(error)")
+        }
+    }
+
+    /// The first day on which that time of day is still ahead. A zone may be a day behind UTC or ahead of it.
+    private static func next(_ words: String, clock: Substring, now: RestoreTime, zone: RestoreTime.Zone)
+        throws(Refusal) -> (time: RestoreTime, assumedZone: String?)
+    {
+        let present = now.microseconds / 1_000_000
+        var day = present - Self.day
+        while true {
+            let date = RestoreTime(seconds: day).description.prefix(10)
+            day += Self.day
+            do {
+                let found = try read("\(date) \(words)", now: now, zone: zone)
+                if found.time > now { return found }
+            } catch {
+                // An hour that a change of the clocks skipped or repeated does not matter once it is over.
+                let onWall = try read("\(date) \(clock)Z", now: now, zone: zone).time
+                if onWall > RestoreTime(seconds: present + zone(present).offset - 3600) { throw error }
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+import Config
+import Consensus
+import Control
+import Glibc
+import Platform
+import Supervision
+
+/// Gives the scheduled commands at their time, one after the other, while this member is the open primary.
+///
+/// A command runs once at most: only after the cluster has committed that it left the schedule.
+final class ScheduleKeeper {
+    private enum Stage {
+        case idle
+        /// The node's answer, or the end of a restart, is awaited.
+        case waiting
+        /// The document of that version is without the command.
+        case taking(ScheduledCommand, Version)
+        /// The cluster was not ready for the switchover.
+        case retrying(ScheduledCommand, attempts: Int)
+        /// The document of that version holds the switchover.
+        case switching(ScheduledCommand, to: MemberID, Version)
+    }
+
+    /// A command that is later than this, in seconds, is dropped: its maintenance window may be over.
+    static let mostLateness: Int64 = 600
+    /// The wall clock may be set at any moment, so it is read this often, in nanoseconds.
+    private static let interval: Int64 = 1_000_000_000
+    private static let retryInterval: Int64 = 5_000_000_000
+    private static let mostAttempts = 12
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    var request: NodeRequest = { _, _ in }
+    var tell: (EventRecord.Level, String) -> Void = { _, _ in }
+
+    private var stage = Stage.idle
+    private var timer: TimerID?
+
+    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+
+    private var me: MemberID { node.settings.member.id }
+
+    /// Sees the node after a step. No timer runs while there is nothing to do.
+    func follow() {
+        guard timer == nil else { return }
+        var pause = Self.interval
+        switch stage {
+        case .idle: guard node.document?.scheduled.isEmpty == false, node.openPrimary == me else { return }
+        case .waiting: return
+        case .retrying: pause = Self.retryInterval
+        case .taking: pause /= 10
+        case .switching: break
+        }
+        timer = loop.at(BootClock.now() + pause) { [weak self] in
+            self?.timer = nil
+            self?.act()
+            self?.follow()
+        }
+    }
+
+    private func act() {
+        switch stage {
+        case .idle: takeNext()
+        case .waiting: break
+        case .taking(let command, let version): begin(command, once: version)
+        case .retrying(let command, let attempts): switchOver(command, attempts: attempts)
+        case .switching(let command, let target, let version):
+            let status = node.status()
+            guard status.document.map({ $0 >= version }) == true, status.switchoverTo == nil, status.writable,
+                let primary = status.primary
+            else { return }
+            if primary == target.name { return end(command, .notice, "is done: \(primary) is the primary") }
+            end(command, .warning, "failed: \(primary) is the primary")
+        }
+    }
+
+    private func takeNext() {
+        guard let document = node.document, let command = document.scheduled.first,
+            command.at <= WallClock.now().seconds, node.openPrimary == me, document.switchover == nil,
+            !document.isReleased
+        else { return }
+        stage = .waiting
+        request(.schedule(change: .take(command: command))) { [weak self] answer in
+            // After a refusal the next look finds the command again, unless it was cancelled.
+            self?.stage = answer.document.map { .taking(command, $0) } ?? .idle
+        }
+    }
+
+    private func begin(_ command: ScheduledCommand, once version: Version) {
+        let status = node.status()
+        guard let committed = status.document, committed >= version else { return }
+        guard committed.term == version.term else {
+            // A later leader may have dropped this change, and then has the command in its schedule.
+            if node.document?.scheduled.contains(command) == true { return stage = .idle }
+            return end(command, .warning, "is not run by \(me): the leader changed as it came due")
+        }
+        let late = WallClock.now().seconds - command.at
+        if let reason = Self.reasonToDrop(secondsLate: late, isPaused: status.paused) {
+            return end(command, .warning, "is dropped: \(reason)")
+        }
+        switch command.kind {
+        case .switchover: switchOver(command, attempts: 0)
+        case .restart: restart(command)
+        }
+    }
+
+    static func reasonToDrop(secondsLate: Int64, isPaused: Bool) -> String? {
+        if secondsLate > mostLateness { return "it is more than \(mostLateness / 60) minutes late" }
+        return isPaused ? "the cluster is paused" : nil
+    }
+
+    private func end(_ command: ScheduledCommand, _ level: EventRecord.Level, _ outcome: String) {
+        stage = .idle
+        tell(level, "the \(command.text) that was scheduled for \(command.date) \(outcome)")
+    }
+
+    private func switchOver(_ command: ScheduledCommand, attempts: Int) {
+        guard let primary = node.document?.primaryMember, primary == me else {
+            return end(command, .warning, "is dropped: \(me) is not the primary any more")
+        }
+        if primary == command.member { return end(command, .notice, "is not needed: \(me) is the primary") }
+        stage = .waiting
+        let order = Command.switchover(
+            target: command.member, region: command.region, dryRun: false, reason: "schedule")
+        request(order) { [weak self] answer in
+            guard let self else { return }
+            if answer.verdict == .tryAgain, attempts + 1 < Self.mostAttempts {
+                stage = .retrying(command, attempts: attempts + 1)
+            } else if answer.verdict != .accepted {
+                end(command, .warning, "failed: \(answer.reason ?? "no reason given")")
+            } else if let target = answer.target, let version = answer.document {
+                stage = .switching(command, to: target, version)
+            } else {
+                end(command, .notice, "is not needed: \(answer.lines.joined(separator: "; "))")
+            }
+        }
+    }
+
+    private func restart(_ command: ScheduledCommand) {
+        stage = .waiting
+        let conclude: (String?) -> Void = { [weak self] failure in
+            self?.end(
+                command, failure == nil ? .notice : .warning, failure.map { "failed: \($0)" } ?? "is done")
+        }
+        if let member = command.member {
+            return request(.restartPostgres(member)) { answer in
+                conclude(answer.verdict == .accepted ? nil : answer.reason ?? "no reason given")
+            }
+        }
+        let runtime = node.configuration.runtimeDirectory
+        do {
+            let worker = try WorkerThread(name: "restart", loop: loop, capacity: 1)
+            defer { worker.stop(join: false) }
+            try worker.submit({ Self.restartAll(runtimeDirectory: runtime) }, then: conclude)
+        } catch { conclude("no thread can be started: \(error)") }
+    }
+
+    /// Runs `matriarch restart --rolling`, which bounds each of its steps and dies with this agent.
+    ///
+    /// - Returns: why it failed.
+    private static func restartAll(runtimeDirectory: String) -> String? {
+        do {
+            let child = try ChildProcess.spawn(
+                executable: try Sidecar.path(of: "matriarch"), arguments: ["restart", "--rolling"],
+                environment: ["MATRIARCH_RUNTIME_DIRECTORY": runtimeDirectory], standardOutput: .discard,
+                standardError: .capture(limit: 1024), deathSignal: SIGKILL)
+            let exit = child.wait() ?? .unknown
+            let lines = child.captured(.error).split(separator: "\n").map { $0.trimmingPrefix("matriarch: ") }
+            return exit.isSuccess ? nil : lines.isEmpty ? "\(exit)" : lines.joined(separator: "; ")
+        } catch { return "\(error)" }
+    }
+}
