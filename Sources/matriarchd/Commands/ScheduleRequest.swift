@@ -1,3 +1,4 @@
+import Config
 import Consensus
 import Control
 import Supervision
