@@ -26,18 +26,19 @@ public final class BareMachine: Sendable {
     }
 
     fileprivate init(
-        name: String, in directory: String, _ port: Network.Port, _ network: Network, _ machine: Machine
+        name: String, directory: String, _ port: Network.Port, _ network: Network, _ machine: Machine
     )
         throws
     {
         self.name = name
-        self.directory = "\(directory)/\(name)"
+        self.directory = directory
         (address, eyeAddress) = (port.address, port.eyeAddress)
         (self.port, self.network, self.machine) = (port, network, machine)
         try machine.makeDirectory(self.directory)
     }
 
     public var postgresBin: String { machine.postgresBin }
+    public var dataDirectory: String { directory + "/data" }
 
     /// The end of what its services said.
     public var logTail: String {
@@ -91,6 +92,17 @@ public final class BareMachine: Sendable {
         }
     }
 
+    /// SIGTERM to the service that runs this program, which then no longer belongs to the machine.
+    public func stopService(_ program: String) throws {
+        try withService(program) { service in
+            try service.process?.signal(SIGTERM)
+            try until("\(program) ends on \(name)", within: .seconds(90)) {
+                service.process?.exitIfEnded() != nil
+            }
+        }
+        services.withLock { $0.removeAll { $0.words[0].hasSuffix("/" + program) } }
+    }
+
     // MARK: Faults
 
     /// SIGKILL to the service that runs this program, and nothing else: nobody starts it again.
@@ -142,11 +154,24 @@ public final class BareMachine: Sendable {
     public func heal() throws { try network.heal(port) }
 }
 
-/// Some machines without Matriarch and the switch between them; for root. They go when this does.
+/// Some machines without Matriarch and the switch between them; for root. Unless they are a
+/// herd's, they go when this does.
 public final class BareMachines: Sendable {
     public let all: [BareMachine]
     private let network: Network
-    private let claim: Claim
+    /// Nil when the machines are a herd's.
+    private let claim: Claim?
+
+    /// The machines of a herd's nodes, in their order. Their files are in `former` in each node's directory,
+    /// and their processes end with the herd.
+    public init(of herd: Herd) throws {
+        guard let network = herd.network else { throw LabError("only namespaces can run another manager") }
+        all = try zip(herd.nodes, network.ports).map { node, port in
+            try BareMachine(
+                name: node.name, directory: node.directory + "/former", port, network, herd.machine)
+        }
+        (self.network, claim) = (network, nil)
+    }
 
     public init(_ count: Int) throws {
         let machine = try Machine()
@@ -154,7 +179,9 @@ public final class BareMachines: Sendable {
         do {
             let network = try Network(tag: claim.tag, nodes: count)
             all = try network.ports.enumerated().map { index, port in
-                try BareMachine(name: "pg\(index + 1)", in: claim.directory, port, network, machine)
+                let name = "pg\(index + 1)"
+                return try BareMachine(
+                    name: name, directory: "\(claim.directory)/\(name)", port, network, machine)
             }
             (self.network, self.claim) = (network, claim)
         } catch {
@@ -163,5 +190,5 @@ public final class BareMachines: Sendable {
         }
     }
 
-    deinit { try? Registry.release(claim) }
+    deinit { if let claim { try? Registry.release(claim) } }
 }

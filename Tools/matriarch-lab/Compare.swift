@@ -1,5 +1,4 @@
 import Lab
-import Platform
 
 /// `matriarch-lab compare`: the same faults for Matriarch, Patroni and repmgr, one after the other.
 ///
@@ -71,25 +70,29 @@ struct Compare {
         },
         Entry(name: "Matriarch, quick", mode: "lease 1 s") { try HerdContestant(["lease_duration": "1s"]) },
         Entry(name: "Patroni", mode: "as it comes: ttl 30, loop_wait 10, asynchronous") {
-            try PatroniCluster(PatroniCluster.Settings())
+            try PatroniCluster(PatroniCluster.Settings(), on: BareMachines(3)).start()
         },
         Entry(
             name: "Patroni, quick",
             mode: "ttl 20, loop_wait 1, retry_timeout 3, primary_start_timeout 0, synchronous_mode"
         ) {
-            try PatroniCluster(
-                PatroniCluster.Settings(
-                    ttl: 20, loopWait: 1, retryTimeout: 3, startTimeout: 0, isSynchronous: true))
+            var settings = PatroniCluster.Settings.synchronous
+            (settings.ttl, settings.retryTimeout, settings.startTimeout) = (20, 3, 0)
+            return try PatroniCluster(settings, on: BareMachines(3)).start()
         },
         Entry(name: "repmgr", mode: "automatic failover, 6 attempts 10 s apart, asynchronous") {
-            try RepmgrCluster(RepmgrCluster.Settings())
+            try Compare.repmgr(RepmgrCluster.Settings())
         },
         Entry(name: "repmgr, quick", mode: "3 attempts 1 s apart, primary_visibility_consensus") {
-            try RepmgrCluster(
-                RepmgrCluster.Settings(
-                    monitorInterval: 1, reconnectAttempts: 3, reconnectInterval: 1, needsConsensus: true))
+            try Compare.repmgr(.quick)
         },
     ]
+
+    private static func repmgr(_ settings: RepmgrCluster.Settings) throws -> RepmgrCluster {
+        var settings = settings
+        settings.hasSSH = true
+        return try RepmgrCluster(settings, on: BareMachines(3))
+    }
 
     private let faults = [
         Fault(name: "switchover", strike: { try $0.switchOver(from: $1) }, replaces: false),
@@ -125,7 +128,7 @@ struct Compare {
             var findings: [String] = []
             for _ in 0..<runs {
                 // A member that can't follow looks for a moment as if it did, each time it tries.
-                if let used = cluster, (try? whole(used, within: Compare.apart)) == nil {
+                if let used = cluster, (try? used.doors.onlyPrimary(within: Compare.apart)) == nil {
                     say("\(entry.name) has not stayed whole after the last fault")
                     cluster = nil
                 }
@@ -141,7 +144,7 @@ struct Compare {
 
     private func measure(_ fault: Fault, _ cluster: any Contestant) throws -> Finding {
         let old: Int
-        do { old = try whole(cluster, within: Compare.patience) } catch {
+        do { old = try cluster.doors.onlyPrimary(within: Compare.patience) } catch {
             throw LabError("\(error)\n\(cluster.lastWords)")
         }
         try Writer.prepare(cluster.doors[old])
@@ -155,7 +158,7 @@ struct Compare {
         let staysPrimary = writer.acknowledged.last.map { .current - $0.at < .seconds(1) } ?? false
         pause(Compare.apart)
         try fault.mend(cluster, old)
-        let primary = try? whole(cluster, within: Compare.returning)
+        let primary = try? cluster.doors.onlyPrimary(within: Compare.returning)
         writer.stop()
         var finding = Finding(away: away, staysPrimary: staysPrimary, isWhole: primary != nil)
         let writes = writer.acknowledged.filter { $0.at > start }
@@ -185,36 +188,5 @@ struct Compare {
             }
         }
         return nil
-    }
-
-    /// The primary's place, when it is the only one and the others hear it.
-    private func whole(_ cluster: any Contestant, within limit: Duration) throws -> Int {
-        let question = """
-            select pg_is_in_recovery(), exists(select from pg_stat_wal_receiver
-                where status = 'streaming' and last_msg_receipt_time > now() - interval '5 s')
-            """
-        var primary: Int?
-        try until("one leads and two follow", within: limit) {
-            let answers = cluster.doors.map { door in
-                (try? Session(door, within: .seconds(1)).run(question, within: .seconds(1)))?.first ?? []
-            }
-            primary = answers.firstIndex(of: ["f", "f"])
-            return primary != nil && answers.count { $0 == ["t", "t"] } == answers.count - 1
-        }
-        return primary ?? 0
-    }
-}
-
-/// A file of `benchmarks`, in the tree that this program was built in.
-func benchmarkFile(_ path: String) throws -> String {
-    try Files.readText("\(Programs.sourceRoot)/benchmarks/\(path)", limit: 1 << 20)
-}
-
-/// Waits for a condition; bounded.
-func until(_ what: String, within limit: Duration, _ holds: () throws -> Bool) throws {
-    let deadline = Moment.current + limit
-    while !(try holds()) {
-        if .current > deadline { throw LabError("within \(limit.forPeople) it did not happen that \(what)") }
-        pause(.milliseconds(100))
     }
 }

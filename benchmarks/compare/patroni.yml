@@ -1,4 +1,4 @@
-# Patroni as `matriarch-lab compare` runs it, beside an etcd on each machine. What stands here is Debian's
+# Patroni as the laboratory runs it, beside an etcd on each machine. What stands here is Debian's
 # own template without what is for its packages of clusters; @WORDS@ are set by the program.
 scope: compare
 namespace: /compare/
@@ -36,13 +36,13 @@ bootstrap:
 postgresql:
   listen: "*:5432"
   connect_address: @ADDRESS@:5432
-  data_dir: @DIRECTORY@/data
+  data_dir: @DATA@
   bin_dir: @BIN@
   pgpass: @DIRECTORY@/pgpass
   authentication:
-    replication: {username: replicator, password: compare}
-    superuser: {username: postgres, password: compare}
-    rewind: {username: rewinder, password: compare}
+    replication: {username: @REPLICATOR@, password: @REPLICATION@}
+    superuser: {username: postgres, password: @PASSWORD@}
+    rewind: {username: rewinder, password: @REPLICATION@}
   parameters:
     unix_socket_directories: @DIRECTORY@
     password_encryption: scram-sha-256

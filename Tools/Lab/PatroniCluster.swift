@@ -1,0 +1,91 @@
+/// Patroni with an etcd on each of its machines.
+public final class PatroniCluster: Rival {
+    public struct Settings {
+        public var ttl = 30
+        public var loopWait = 10
+        public var retryTimeout = 10
+        public var startTimeout = 300
+        public var isSynchronous = false
+        /// Data that Patroni did not create may have another role for replication.
+        public var replication = (role: "replicator", password: HerdSecrets.replicationPassword)
+
+        /// As Patroni comes.
+        public init() {}
+
+        /// Synchronous mode, with a round each second and limits that a busy machine keeps.
+        public static var synchronous: Settings {
+            var settings = Settings()
+            (settings.loopWait, settings.isSynchronous) = (1, true)
+            return settings
+        }
+    }
+
+    public let machines: BareMachines
+    public let agent = "patroni"
+    private let settings: Settings
+
+    /// Starts etcd, and no Patroni yet.
+    public init(_ settings: Settings, on machines: BareMachines) throws {
+        (self.settings, self.machines) = (settings, machines)
+        for machine in machines.all { try PatroniCluster.startEtcd(on: machine, of: machines.all) }
+    }
+
+    /// Starts Patroni on all machines; any of them may become the primary.
+    @discardableResult
+    public func start() throws -> PatroniCluster {
+        for member in machines.all.indices { try start(member) }
+        return self
+    }
+
+    /// Starts Patroni on one machine, for the first time or again.
+    ///
+    /// - Parameter data: a data directory that Patroni takes over; nil for the machine's own.
+    public func start(_ member: Int, data: String? = nil) throws {
+        let machine = machines.all[member]
+        try machine.write(
+            try benchmarkFile("compare/patroni.yml"),
+            [
+                "NAME": machine.name, "ADDRESS": machine.address, "DIRECTORY": machine.directory,
+                "DATA": data ?? machine.dataDirectory, "BIN": machine.postgresBin,
+                "ETCD": machines.all.map { "\($0.address):2379" }.joined(separator: ","),
+                "TTL": "\(settings.ttl)", "LOOP": "\(settings.loopWait)",
+                "RETRY": "\(settings.retryTimeout)", "START": "\(settings.startTimeout)",
+                "SYNCHRONOUS": "\(settings.isSynchronous)", "PASSWORD": HerdSecrets.operatorPassword,
+                "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,
+            ], to: "patroni.yml")
+        try machine.serve("/usr/bin/patroni", configuration(of: member))
+    }
+
+    public func configuration(of member: Int) -> String { machines.all[member].directory + "/patroni.yml" }
+
+    /// Runs `patronictl`.
+    @discardableResult
+    public func control(_ words: [String], on member: Int = 0) throws -> String {
+        try machines.all[member].run(["/usr/bin/patronictl", "-c", configuration(of: member)] + words)
+    }
+
+    /// Waits until commits wait for a standby.
+    public func untilSynchronous(_ primary: Int) throws {
+        let question = "select count(*) from pg_stat_replication where sync_state = 'sync'"
+        try until("Patroni has a synchronous standby", within: .seconds(120)) {
+            try Session(doors[primary], within: .seconds(10)).value(question) == "1"
+        }
+    }
+
+    private static func startEtcd(on machine: BareMachine, of all: [BareMachine]) throws {
+        let peers = all.map { "\($0.name)=http://\($0.address):2380" }.joined(separator: ",")
+        try machine.serve(
+            "/usr/bin/etcd", "--name", machine.name, "--data-dir", machine.directory + "/etcd",
+            "--listen-peer-urls", "http://\(machine.address):2380",
+            "--initial-advertise-peer-urls", "http://\(machine.address):2380",
+            "--listen-client-urls", "http://\(machine.address):2379",
+            "--advertise-client-urls", "http://\(machine.address):2379", "--initial-cluster", peers)
+    }
+
+    public func switchOver(from member: Int) throws {
+        // It ends with 0 also when it finds no candidate, as before a standby has become synchronous.
+        try until("Patroni switches over", within: .seconds(60)) {
+            try control(["switchover", "--force"], on: member).contains("Successfully switched over")
+        }
+    }
+}
