@@ -1,20 +1,172 @@
+internal import Platform
+
 /// What Patroni or repmgr has to do with a data directory that is adopted.
 struct FormerManager {
     /// The instance with the data directory at its present path.
     let old: PostgresInstance
+    /// Who was connected when this value was made; nil if Postgres was stopped or refused the login.
+    private let sessions: ManagerSessions?
+
+    /// Make it while Postgres still runs, and keep it for `tidy`: only sessions tell the slot of a Patroni
+    /// member from that of a user for certain.
+    init(old: PostgresInstance) {
+        self.old = old
+        sessions = ManagerSessions(old)
+    }
+
+    private var settings: ManagerSettings { ManagerSettings(old: old) }
 
     /// Changes nothing, and works whether Postgres runs or not.
     ///
     /// - Returns: why the directory can't be adopted now, each with its remedy.
-    func obstacles() throws -> [String] { [] }
+    func obstacles() throws -> [String] {
+        let (patroni, managers) = (try PatroniState(old), try managers())
+        let processes = try ManagerProcess.all(managing: old.dataDirectory, suspected: managers)
+        if !processes.isEmpty { return processes.map(\.obstacle) }
+        if let sessions, !sessions.managers.isEmpty {
+            return sessions.managers.map { manager, client in
+                "\(manager.daemon) has a session in this Postgres, from \(client): \(manager.remedy)"
+            }
+        }
+        // A Patroni that is not paused stops its Postgres when it ends, so a standby that runs has one.
+        guard let patroni, !patroni.isPaused, !isStandby, Postmaster.find(old) != nil,
+            sessions?.hasStandbys != false
+        else { return [] }
+        return [
+            "Patroni is not paused, and would promote a standby on another machine: start Patroni here again, "
+                + "then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres yourself first"
+        ]
+    }
 
     /// Changes nothing, and works whether Postgres runs or not.
     ///
     /// - Returns: what `tidy` will do, and warnings, in sentences for the operator.
-    func leftovers() throws -> [String] { [] }
+    func leftovers() throws -> [String] { try sentences(verb: "will be") + warnings() }
 
     /// Postgres is stopped, and its settings are in the data directory's postgresql.conf and auto.conf.
     ///
     /// - Returns: what was done, in sentences for the operator.
-    func tidy() throws -> [String] { [] }
+    func tidy() throws -> [String] {
+        guard try !managers().isEmpty else { return [] }
+        let done = try sentences(verb: "are") + warnings()
+        let slots = try slots()
+        if isStandby {
+            for name in slots.members + slots.copies { try FormerSlots(instance: old).remove(name) }
+        } else {
+            try FormerSlots(instance: old).mark(slots.members, certain: slots.certain)
+        }
+        // The steps above are decided by what the next ones remove, so a second run finds what is left.
+        let files = try PatroniState(old)?.files ?? []
+        try settings.tidy()
+        for name in files { try Files.removeDurably(old.data(name)) }
+        return done
+    }
+
+    private var isStandby: Bool { Files.exists(old.standbySignal) }
+
+    /// Those that have left traces in the directory.
+    private func managers() throws -> [Manager] {
+        let hasPatroni = try Files.exists(old.data(PatroniState.fileName)) || settings.isPatronis
+        let hasRepmgr =
+            try Files.exists(old.data("pg_stat/repmgrd_state.txt")) || sessions?.loadsRepmgr == true
+            || settings.loadsRepmgr || settings.usesRepmgrSlot
+            || SlotFiles(instance: old).present().contains { Self.isRepmgrSlot($0) }
+        return (hasPatroni ? [.patroni] : []) + (hasRepmgr ? [.repmgr] : [])
+    }
+
+    // MARK: slots
+
+    private struct Slots {
+        /// The physical slots of the manager's standbys.
+        var members: [String] = []
+        /// Those of `members` that can't be a user's.
+        var certain: Set<String> = []
+        /// On a standby, Patroni's copies of logical slots.
+        var copies: [String] = []
+        /// Patroni's permanent slots.
+        var permanent: [String] = []
+    }
+
+    private static func isRepmgrSlot(_ slot: SlotState) -> Bool {
+        !slot.isLogical && slot.name.wholeMatch(of: /repmgr_slot_[0-9]+/) != nil
+    }
+
+    private func slots() throws -> Slots {
+        let patroni = try PatroniState(old)
+        var found = Slots()
+        for slot in try SlotFiles(instance: old).present().sorted(by: { $0.name < $1.name }) {
+            let reader = sessions?.readers[slot.name].map(PatroniState.slotName)
+            if patroni?.permanentSlots.contains(slot.name) == true {
+                if isStandby, slot.isLogical {
+                    found.copies.append(slot.name)
+                } else {
+                    found.permanent.append(slot.name)
+                }
+            } else if Self.isRepmgrSlot(slot) {
+                found.members.append(slot.name)
+                found.certain.insert(slot.name)
+            } else if patroni?.mayBeOfMember(slot) == true, reader == nil || reader == slot.name {
+                found.members.append(slot.name)
+                if reader != nil { found.certain.insert(slot.name) }
+            }
+        }
+        return found
+    }
+
+    // MARK: sentences
+
+    private func sentences(verb: String) throws -> [String] {
+        guard try !managers().isEmpty else { return [] }
+        let slots = try slots()
+        let (certain, others) = (
+            slots.members.filter { isStandby || slots.certain.contains($0) },
+            slots.members.filter { !isStandby && !slots.certain.contains($0) }
+        )
+        let fate =
+            isStandby ? "\(verb) dropped" : "stay until those standbys are members, and are then dropped"
+        let loadsRepmgr = try settings.loadsRepmgr || sessions?.loadsRepmgr == true
+        let lists: [(String, [String])] = [
+            ("the slots of the former manager's standbys \(fate)", certain),
+            ("slots that may be of Patroni's members stay until a member of that name has joined", others),
+            (
+                "Patroni's copies of logical slots \(verb) dropped, and copied anew from the primary",
+                slots.copies
+            ),
+            (
+                "Patroni's permanent slots stay; drop those that nothing reads, or they keep WAL",
+                slots.permanent
+            ),
+            ("the former manager's settings \(verb) turned into comments", try settings.managersKeys()),
+            ("libraries \(verb) taken out of shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
+            ("Patroni's settings files \(verb) merged into postgresql.conf", try settings.mergedFiles),
+            ("Patroni's files \(verb) removed", try PatroniState(old)?.files ?? []),
+        ]
+        return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }
+    }
+
+    private func warnings() throws -> [String] {
+        let managers = try managers()
+        var warnings: [String] = []
+        if managers.contains(.patroni), !isStandby, try PatroniState(old)?.isPaused != true {
+            warnings.append(
+                "WARNING: Patroni was not paused. If it runs on another machine, it promotes a standby when "
+                    + "this Postgres is stopped, or has done so. Before you start matriarchd, make sure that "
+                    + "no Patroni runs and that no other server is a primary")
+        }
+        if managers.contains(.repmgr), !isStandby, sessions == nil {
+            warnings.append(
+                "WARNING: without a session in this Postgres, a repmgrd on another machine can't be seen. It "
+                    + "promotes a standby when this Postgres is stopped, or has done so. Before you start "
+                    + "matriarchd, make sure that no repmgrd runs and that no other server is a primary")
+        }
+        if managers.contains(.repmgr), !isStandby {
+            warnings.append(
+                "repmgr's extension, database and role stay. When all standbys are members, drop them: "
+                    + "`matriarch doctor` has the commands, usually: drop database repmgr; drop role repmgr")
+        }
+        return warnings
+            + (try managers.flatMap { try $0.enabledUnits() }).map {
+                "WARNING: \($0) starts at the next boot. If it is for this data: systemctl disable \($0)"
+            }
+    }
 }

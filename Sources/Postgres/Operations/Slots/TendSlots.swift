@@ -27,6 +27,7 @@ struct TendSlots {
                 // A password that was changed by hand would keep new connections out.
                 try Roles(context: context).bringOwnRoles(session, credentials)
             }
+            try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
         } catch { failure = error }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
         if let failure { throw failure }

@@ -119,7 +119,8 @@ extension HealthQuestion {
 
     // MARK: inside each database
 
-    static let ofEachDatabase = unlogged + [loginTriggers, missingExtensions, collations, weakFunctions]
+    static let ofEachDatabase =
+        unlogged + [loginTriggers, missingExtensions, collations, weakFunctions, repmgr]
 
     /// What any change of the primary resets.
     static let unlogged = [unloggedTables, unloggedSequences]
@@ -178,6 +179,16 @@ extension HealthQuestion {
             where case when extname <> 'plpgsql'
                        then extname not in (select name from pg_available_extensions()) end
             order by extname limit 20
+            """)
+
+    private static let repmgr = HealthQuestion(
+        subject: "extensions", severity: .note,
+        statement: """
+            select 'database ' || current_database() || ' has the extension repmgr, which Matriarch does not use',
+                   'when all standbys are members, there: drop extension repmgr; and if only repmgr used them: '
+                       || 'drop database ' || quote_ident(current_database())
+                       || case when extowner <> 10 then '; drop role ' || extowner::regrole else '' end
+            from pg_extension where extname = 'repmgr' and \(onPrimary)
             """)
 
     /// This covers the collations in use. The collation of a whole database has a question of its own.

@@ -11,7 +11,8 @@ struct HealthQuestion {
 
     /// The questions about the whole server.
     static let all =
-        [archiving, prepared, wraparound, collation, checksums, slots, replay] + unreplicated + logins
+        [archiving, prepared, wraparound, collation, checksums, slots, formerSlots, replay] + unreplicated
+        + logins
 
     static func findings(
         _ questions: [HealthQuestion], by session: Session, until deadline: Int64
@@ -86,6 +87,19 @@ struct HealthQuestion {
             from pg_replication_slots
             where not pg_is_in_recovery() and not active and wal_status <> 'reserved'
                   and slot_name not like 'matriarch\\_%' order by slot_name
+            """)
+
+    private static let formerSlots = HealthQuestion(
+        subject: "slots", severity: .warning,
+        statement: """
+            select 'replication slot ' || slot_name || ' from the time of the former manager is inactive, '
+                       || 'and keeps WAL',
+                   'adopt its standby, or if that is done or not wanted: select pg_drop_replication_slot('
+                       || quote_literal(slot_name) || ')'
+            from pg_replication_slots
+            where not active and (pg_stat_file(
+                'pg_replslot/' || slot_name || '/\(FormerSlots.markName)', true)).size is not null
+            order by slot_name
             """)
 
     private static let replay = HealthQuestion(
