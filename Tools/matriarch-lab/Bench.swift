@@ -20,7 +20,7 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls, backups
+        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls, backups, moving
     }
 
     private var runs = 3
@@ -81,6 +81,7 @@ struct Bench {
             case .returns: try proxy.measureReturns()
             case .checks: try CheckBench().measure()
             case .moves: try MoveBench().measure(runs: runs)
+            case .moving: try MovingBench().measure(runs: runs)
             case .faults: try runFaults()
             case .idle: try measureFootprint()
             case .copies:
