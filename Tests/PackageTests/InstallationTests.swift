@@ -367,7 +367,7 @@ struct InstallationTests {
             END
             """)
         #expect(try machine.type("pg_lsclusters --no-header").contains("online"))
-        for block in try Manual.blocks("migrate", "Adopt the data directory") {
+        for block in try Manual.blocks("migrate", "3. Adopt the primary") {
             try machine.type(block)
         }
         let password = "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password)"

@@ -8,7 +8,11 @@ enum Manual {
         "install": [
             "On each machine", "The secret", "The settings", "Start", "Passwords", "Remove",
         ],
-        "migrate": ["Adopt the data directory"],
+        // Also in Tests/ClusterTests/ManagerMovingTests.swift, against Patroni and repmgr.
+        "migrate": [
+            "1. Prepare", "Patroni", "repmgr", "3. Adopt the primary", "4. Adopt each standby",
+            "5. Afterwards",
+        ],
         "backup": [
             "Set backups up", "Take and list backups", "Point-in-time recovery", "Restore the whole cluster",
             "Test a restore",
