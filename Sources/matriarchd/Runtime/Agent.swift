@@ -117,6 +117,11 @@ final class Agent {
         var node: Node
     }
 
+    /// The last document, once the node has exited from a released cluster.
+    var releasedDocument: ClusterDocument? {
+        exitCode == 0 && local.node.isReleased ? local.node.document : nil
+    }
+
     static func now() -> Instant { Instant(nanoseconds: BootClock.now()) }
 
     /// Takes one event; those that come up while it is carried out wait for their turn.

@@ -19,7 +19,7 @@ enum Program {
         case .run: return serve(asked)
         case .runGuard: return become(asked) { try $0.guardSidecar() }
         case .runProxy: return become(asked) { $0.proxySidecar }
-        case .release: return EXIT_FAILURE
+        case .release: return ReleaseProgram.run(asked)
         case .adopt(let directory): return adopt(asked, directory)
         }
     }

@@ -26,10 +26,12 @@ final class Service {
         self.asked = asked
     }
 
-    /// Returns 0 after SIGTERM, 78 for a configuration error, and 1 otherwise.
+    /// Returns 0 after SIGTERM or a release, 78 for a configuration error, and 1 otherwise.
     func run() -> Int32 {
         SignalWatch.block(Service.handledSignals)
         do {
+            if configuration.isReleased { return try resumeRelease() }
+            try NodeRelease(configuration: configuration).forget()
             let loop = try EventLoop()
             let agent = try build(loop)
             self.agent = agent
@@ -40,6 +42,7 @@ final class Service {
             // Real-time priority, where it is permitted, keeps a busy machine from delaying heartbeats.
             Thread.becomeRealtime()
             loop.run()
+            if let document = agent.releasedDocument { return release(document, agent) }
             return agent.exitCode ?? 1
         } catch let error as StartError {
             return refuse("\(error)")

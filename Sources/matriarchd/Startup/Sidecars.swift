@@ -74,13 +74,14 @@ extension Configuration {
             dataDirectory: dataDirectory, postgres: postgresBinDirectory + "/postgres")
     }
 
-    func guardSidecar() throws -> Sidecar {
-        Sidecar(program: "matriarch-guard", arguments: try guardProgram().arguments)
+    /// Nil on a released node.
+    func guardSidecar() throws -> Sidecar? {
+        isReleased ? nil : Sidecar(program: "matriarch-guard", arguments: try guardProgram().arguments)
     }
 
-    /// Nil when the proxy is turned off.
+    /// Nil when the proxy is turned off, and on a released node, whose Postgres has the port.
     var proxySidecar: Sidecar? {
-        guard proxyPort != 0 || proxyReadonlyPort != 0 else { return nil }
+        guard proxyPort != 0 || proxyReadonlyPort != 0, !isReleased else { return nil }
         let always = [
             "--runtime-directory", runtimeDirectory, "--listen-address", listenAddress, "--port",
             String(proxyPort), "--read-port", String(proxyReadonlyPort), "--hold-time",

@@ -64,6 +64,12 @@ final class StateWriter: Sendable {
         if let failure { throw failure }
     }
 
+    /// Returns when no write is under way, and none will follow.
+    func close() {
+        pending.withLock { ($0.newest, $0.isOver) = (nil, true) }
+        file.withLock { _ in }
+    }
+
     private func run() {
         while true {
             if signal.takeAll().isEmpty { return }

@@ -1,0 +1,142 @@
+import Glibc
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("The way out, with faults", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct WayOutMovingTests {
+        @Test(
+            "An agent that is killed at any step leaves the same files at its next start",
+            .requiresTools("strace"))
+        func killed() throws {
+            let herd = try Arena.makeHerd()
+            try herd.story(once: .counted(2)) {
+                let primary = try herd.primary()
+                let standbys = herd.others(than: primary)
+                // The first step fails here, so this node knows of the release and has done nothing.
+                let victim = standbys[0]
+                let obstacle = victim.stateDirectory + "/released.new"
+                try herd.machine.makeDirectory(obstacle)
+                let told = try primary.order("release", "--yes").output
+                #expect(try victim.waitForAgent(within: Arena.patience) == .status(78))
+                #expect(victim.log().contains("the release is not complete"))
+                let place = "cd \(victim.directory) && "
+                #expect(
+                    try victim.script(place + "rmdir \(obstacle) && cp -a state state0 && mv data data0")
+                        .status == 0)
+
+                var results: Set<String> = []
+                var step = 0
+                repeat {
+                    step += 1
+                    // No step writes into an existing file of the data, so links are as good as copies.
+                    let reset = "rm -rf data state && cp -al data0 data && cp -a state0 state"
+                    try #require(try victim.script(place + reset).status == 0)
+                    let kill = "strace -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when=\(step)"
+                    if try victim.runAgent(under: kill).status == 0 { step = -step }
+                    let (status, log) = try victim.runAgent()
+                    try #require(status == 0 || log.contains("was released"), "step \(step): \(log)")
+                    let sums =
+                        "find data -path data/base -prune -o -path data/pg_wal -prune -o -type f "
+                        + "! -name tls_server.pem ! -path '*.tmp/*' -print | sort | xargs cksum; ls state/state.*"
+                    results.insert(try victim.script(place + sums).output)
+                } while step > 0
+                #expect(step < -20 && results.count == 1, "\(-step) steps, \(results.count) results")
+
+                try primary.startAsTold(told)
+                for node in standbys { try node.startAsTold(try node.order("release").output) }
+                let streaming = "select count(*) from pg_stat_replication where sync_state = 'quorum'"
+                try waitUntil("both standbys stream", within: Arena.patience) {
+                    try primary.ask(plain: streaming) == "2"
+                }
+            }
+        }
+
+        @Test("Stopped members are released one by one, and no second primary is")
+        func stoppedFirst() throws {
+            let herd = try Arena.makeHerd()
+            try herd.story(once: .counted(2)) {
+                let former = try herd.primary()
+                try Arena.untilPromisesAreOver(herd, lease: Arena.lease)
+                try former.losePower()
+                try herd.until(.primary(isNot: former.name), within: Arena.patience)
+                let primary = try herd.primary()
+                try former.heal()
+                try expectRefusal(on: former, "answers, and may promote")
+                try former.start()
+                try herd.until(herd.isWhole, within: Arena.patience)
+                try herd.until(.counted(2), within: Arena.patience)
+
+                let standbys = herd.others(than: primary)
+                for node in standbys + [primary] { try node.stop() }
+                for node in herd.nodes { try expectRefusal(on: node, "--yes", flags: []) }
+                #expect(
+                    try primary.order("release", "--dry-run").output.contains("there will be two primaries"))
+                let signal = standbys[0].dataDirectory + "/standby.signal"
+                try Files.move(signal, to: signal + ".away")
+                try expectRefusal(on: standbys[0], "the last primary that this node knows is \(primary.name)")
+                try Files.move(signal + ".away", to: signal)
+
+                for node in standbys + [primary] {
+                    try node.startAsTold(try node.order("release", "--yes").output)
+                }
+                try herd.expectPlainReplication(from: primary, to: standbys)
+            }
+        }
+
+        @Test("A primary that was replaced while it was down is not released beside its released successor")
+        func replaced() throws {
+            let herd = try Arena.makeHerd()
+            try herd.story(once: .counted(2)) {
+                let former = try herd.primary()
+                try Arena.untilPromisesAreOver(herd, lease: Arena.lease)
+                try former.losePower()
+                try herd.until(.primary(isNot: former.name), within: Arena.patience)
+                let primary = try herd.primary()
+                try expectRefusal(on: primary, "\(former.name) can't be reached")
+                for node in herd.others(than: former) where node !== primary { try node.stop() }
+                try primary.stop()
+                try primary.startAsTold(try primary.order("release", "--yes").output)
+                try former.heal()
+                try expectRefusal(on: former, "a primary answers there")
+            }
+        }
+
+        @Test("A witness just ends, and WAL still reaches the repository")
+        func witnessAndArchive() throws {
+            let herd = try Arena.makeHerd(settings: ["synchronous_mode": "quorum"])
+            let witness = herd.nodes[2]
+            try witness.configure(["node_kind": "witness", "postgres_bin_directory": "/nonexistent"])
+            try herd.story(once: .counted(1)) {
+                let primary = try herd.primary()
+                let standby = try #require(herd.others(than: primary).first { $0 !== witness })
+                try herd.configureBackups(Herd.noSchedule)
+                let told = try herd.release(on: witness)
+                #expect(try witness.runAgent().status == 78)
+                for node in [primary, standby] {
+                    #expect(try node.script("rm -r \(node.runtimeDirectory)").status == 0)
+                    try node.startAsTold(told[node.name] ?? "")
+                }
+                try herd.expectPlainReplication(from: primary, to: [standby])
+                #expect(try primary.ask(plain: "select count(*) from pg_replication_slots") == "1")
+                let segment = try #require(
+                    try primary.ask(plain: "select pg_walfile_name(pg_switch_wal() - 1)"))
+                try herd.until("the segment is archived") {
+                    try !herd.repositoryFiles(segment + "-*").isEmpty
+                }
+                let flags = try #require(told[primary.name]?.firstMatch(of: #/pgbackrest( --config.*)/#)).1
+                let backup = try primary.script(herd.machine.pgBackRest + flags)
+                #expect(backup.status == 0, "\(backup.output)\(backup.error)")
+            }
+        }
+
+        private func expectRefusal(on node: HerdNode, _ words: String, flags: [String] = ["--yes"]) throws {
+            let outcome = try node.command(["release"] + flags)
+            #expect(outcome.status == 1 && outcome.error.contains(words), "\(outcome.output)\(outcome.error)")
+            #expect(!Files.exists(node.stateDirectory + "/released"))
+            #expect(Files.exists(node.dataDirectory + "/matriarch.conf"))
+        }
+    }
+}
