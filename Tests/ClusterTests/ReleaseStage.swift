@@ -1,5 +1,5 @@
-import FoundationEssentials
 import Lab
+import Platform
 import TestSupport
 import Testing
 
