@@ -52,7 +52,7 @@ extension PostgresInstance {
         return trial
     }
 
-    private static let poolerWarning = AccessError(
+    static let poolerWarning = AccessError(
         "for clients of the pooler the addresses in the rules have no effect, since Postgres sees the "
             + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
 

@@ -35,7 +35,7 @@ struct ClientRules {
 
     private static let unread = "a list of names with @ must be read by `matriarch access set`"
 
-    private static func objection(to rule: HBARule) -> String? {
+    static func objection(to rule: HBARule) -> String? {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return

@@ -21,6 +21,7 @@ struct ManagedSettings {
     static let fewWALSenders = 20
     /// The agent keeps three sessions, four on the primary, and opens others for a moment.
     static let reservedConnections = 6
+    static let keptMegabytes = 256
 
     static let placeholderName = "matriarch/none"
     static let placeholderSyncStandbys = "ANY 1 (\"\(placeholderName)\")"
@@ -35,7 +36,27 @@ struct ManagedSettings {
     }
 
     /// What a restart is needed for, and what no file may override: arguments of the postmaster.
-    var arguments: [String] { Self.asArguments(Self.fixed.map { ($0.key, $0.value(instance)) }) }
+    var arguments: [String] { Self.asArguments(withKept(Self.fixed.map { ($0.key, $0.value(instance)) })) }
+
+    /// The managed settings that adopted data may bring values for.
+    private static let keepable: Set = [
+        "max_slot_wal_keep_size", "password_encryption", "superuser_reserved_connections",
+        "tcp_keepalives_count", "tcp_keepalives_idle", "tcp_keepalives_interval", "wal_keep_size",
+    ]
+
+    private func withKept(_ settings: [(String, String)]) -> [(String, String)] {
+        let kept = KeptSettings(of: instance).values.filter { Self.keepable.contains($0.key) }
+        return settings.map { ($0.0, kept[$0.0] ?? $0.1) }
+    }
+
+    /// Our values for data that is not in the data directory yet, with no standby to wait for.
+    func foreseen(lease: Duration, for data: PostgresInstance) throws -> [String: String] {
+        let terms = try ManagedSettings(instance: data).terms(syncStandbys: "", lease: lease)
+        let all =
+            Self.fixed.map { ($0.key, $0.value(instance)) }
+            + Self.reloadable.map { ($0.key, $0.value(terms)) }
+        return Dictionary(all) { $1 }
+    }
 
     static func asArguments(_ settings: [(String, String)]) -> [String] {
         settings.flatMap { ["-c", "\($0.0)=\($0.1)"] }
@@ -96,7 +117,7 @@ struct ManagedSettings {
         Entry("wal_sender_timeout") { $0.timeout },
         Entry("wal_receiver_timeout") { $0.timeout },
         Entry("wal_receiver_status_interval", "1s"),
-        Entry("wal_keep_size", "256MB"),
+        Entry("wal_keep_size", "\(keptMegabytes)MB"),
         // The locks of a client whose machine is lost would stay for two hours.
         Entry("tcp_keepalives_idle", "30"),
         Entry("tcp_keepalives_interval", "10"),
@@ -109,14 +130,18 @@ struct ManagedSettings {
     private func values(
         _ configuration: ManagedConfiguration, _ level: CommitLevel
     ) throws -> [(String, String)] {
-        let timeout = configuration.lease.clamped(to: .seconds(3) ... .seconds(10)).milliseconds
-        let terms = Terms(
-            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), timeout: "\(timeout)ms",
-            slotLimit: "\(try slotLimitMegabytes())MB")
+        let terms = try terms(
+            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), lease: configuration.lease)
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
-        return commit + Self.reloadable.map { ($0.key, $0.value(terms)) }
+        return commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) })
+    }
+
+    private func terms(syncStandbys: String, lease: Duration) throws -> Terms {
+        let timeout = lease.clamped(to: .seconds(3) ... .seconds(10)).milliseconds
+        return Terms(
+            syncStandbys: syncStandbys, timeout: "\(timeout)ms", slotLimit: "\(try slotLimitMegabytes())MB")
     }
 
     private static let levelKey = "synchronous_commit"

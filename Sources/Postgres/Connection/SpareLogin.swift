@@ -39,8 +39,14 @@ struct SpareLogin {
 
     private var candidates: [String] {
         let seen = (try? Files.readText(file))?.split(separator: "\n").map(String.init) ?? []
-        let more = [instance.operatorRole].compactMap(\.self).filter { !seen.contains($0) }
-        return (seen + more).filter(Self.isPlain)
+        var roles = seen
+        // An adopted standby may have neither the agent's role nor the operator's yet.
+        let kept = KeptSettings(of: instance).values
+        let adopted = kept.isEmpty ? nil : kept[KeptSettings.superuserKey] ?? OwnUser.name
+        for case let role? in [instance.operatorRole, adopted] where !roles.contains(role) {
+            roles.append(role)
+        }
+        return roles.filter(Self.isPlain)
     }
 
     /// Whether both files take the name in quotes as that name, and not as a pattern.

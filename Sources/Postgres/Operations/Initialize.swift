@@ -10,6 +10,10 @@ struct Initialize {
     func run(in context: OperationContext) throws {
         let instance = context.instance
         let doing = "running initdb in \(instance.dataDirectory)"
+        if instance.awaitsBootstrap {
+            try context.requireStopped(doing)
+            return try markBootstrap(in: instance.dataDirectory)
+        }
         if !DataDirectory.isAbsent(instance) {
             let marker = DataDirectory.bootstrapMarker(instance)
             if marker == attempt { return }

@@ -295,7 +295,7 @@ final class StatusQuery {
     // MARK: stopped
 
     private func stopped() -> PostgresReport {
-        guard !DataDirectory.isAbsent(instance) else {
+        guard !DataDirectory.isAbsent(instance), !instance.awaitsBootstrap else {
             return PostgresReport(state: .absent, takenAt: Self.now)
         }
         var report = PostgresReport(state: .stopped, takenAt: Self.now)

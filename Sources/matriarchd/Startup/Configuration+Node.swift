@@ -4,6 +4,7 @@ import Control
 import Glibc
 import Peers
 import Platform
+import Postgres
 import Supervision
 
 /// Turns the configuration into the node's settings: its member record, its seeds, and the initial values of
@@ -20,6 +21,9 @@ extension Configuration {
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         (settings.freshKey, settings.isTLSByDefault) = (SecureRandom.key(), !isSet("tls"))
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings) }
+        do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
+            throw StartError("the access rules of the adopted data can't be used: \(error)")
+        }
         renew(&settings)
         return settings
     }

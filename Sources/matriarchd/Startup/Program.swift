@@ -1,7 +1,9 @@
 import Config
 import Control
+import FoundationEssentials
 import Glibc
 import Platform
+import Postgres
 
 /// Runs what the command line of `matriarchd` asks for, and returns the exit code.
 enum Program {
@@ -44,18 +46,25 @@ enum Program {
         switch Configuration.read(sources(asked)) {
         case .refused(let errors): return refuse(errors)
         case .ok(let configuration, _):
-            do {
-                let notes = try NodeAdoption(configuration: configuration, directory: directory).run()
-                return say(
-                    (notes + ["now start matriarchd: it bootstraps the cluster from this data"]).joined(
-                        separator: "\n")
-                        + "\n")
-            } catch {
-                StandardOutput.complain("matriarchd: \(error)\n")
-                // An edit of the configuration fixes these two errors, but not a node that has run before.
-                let isMisset = configuration.bootstrapExpect != 1 || configuration.nodeKind != .data
-                return isMisset ? configurationExit : EXIT_FAILURE
+            let isCheck = asked.modifiers.contains(.check)
+            let (report, isMisset) = NodeAdoption(
+                configuration: configuration, directory: directory, isCheck: isCheck,
+                mayStop: asked.modifiers.contains(.stop)
+            ).run()
+            // So `matriarch adopt --json` asks for JSON.
+            if asked.flags.contains(where: { $0.key == "log_format" && $0.value == "json" }) {
+                let encoder = JSONEncoder()
+                encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+                do {
+                    StandardOutput.say(String(decoding: try encoder.encode(report), as: UTF8.self) + "\n")
+                } catch {
+                    StandardOutput.complain("matriarchd: the answer can't be encoded as JSON: \(error)\n")
+                }
+            } else if isCheck || report.obstacles.isEmpty {
+                StandardOutput.say(report.text)
             }
+            for obstacle in report.obstacles { StandardOutput.complain("matriarchd: \(obstacle)\n") }
+            return report.obstacles.isEmpty ? 0 : isMisset && !isCheck ? configurationExit : EXIT_FAILURE
         }
     }
 

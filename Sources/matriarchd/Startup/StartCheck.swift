@@ -36,9 +36,7 @@ extension Configuration {
         guard nodeKind == .data else { throw StartError("node_kind is witness: it holds no data") }
     }
 
-    /// Also checks that this node has never run.
-    func checkAdoption() throws(StartError) {
-        try checkBootstrapsAlone()
+    func checkNeverRan() throws(StartError) {
         if let state = stateFile {
             throw StartError(
                 "\(state) is there: matriarchd has run here. If this node is in no cluster, move state.a and "

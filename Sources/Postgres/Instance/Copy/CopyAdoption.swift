@@ -13,6 +13,8 @@ public struct CopyAdoption {
     private let copy: PostgresInstance
     private let doing: String
 
+    private var place: AdoptionPlace { AdoptionPlace(instance: instance, old: copy) }
+
     /// Exists from the first change to the last, and holds the notes about what is already removed.
     static let notesName = "matriarch.copy"
 
@@ -39,7 +41,12 @@ public struct CopyAdoption {
         let files = CopyCheck(copy: copy, doing: doing)
         try DataDirectory.checkKind(copy)
         try files.checkWhole()
-        try Adoption(of: copy.dataDirectory, by: instance).checkPlace()
+        try DataDirectory.check(copy)
+        if let obstacle = try place.obstacles().first { throw PostgresError.refused(doing, obstacle) }
+        if let running = Postmaster.find(copy) {
+            throw PostgresError.refused(
+                doing, "Postgres runs in it (process \(running.entry.pid)): stop it first")
+        }
         try files.checkApart()
         return try CopyOrigin(of: copy)
     }
@@ -60,7 +67,13 @@ public struct CopyAdoption {
             try note(try CopyRecovery(copy: copy, doing: doing).run())
         }
         let renamed = "the data has the new system identifier \(try identifier.replace())"
-        let notes = try kept() + [renamed] + Adoption(of: copy.dataDirectory, by: instance).run()
+        try settings.dropPaths()
+        _ = try AdoptedRoles(old: copy, terms: nil).makeAlone()
+        try Files.replaceDurably(copy.adoptedMarker, [])
+        let notes =
+            try kept() + [
+                renamed, "\(copy.dataDirectory) is ready for adoption as \(place.move(isStandby: false))",
+            ]
         try Files.removeDurably("\(instance.adoptedDirectory)/\(Self.notesName)")
         return notes
     }

@@ -56,14 +56,23 @@ struct CopySettings {
             if try !maps().isEmpty { try write(try maps(), to: Self.mapsName) }
         }
         if Files.exists(automatic) {
-            try Files.replaceDurably(automatic, try Adoption.text(of: [automatic], without: Self.originKeys))
+            try Files.replaceDurably(automatic, try Self.text(of: [automatic], without: Self.originKeys))
         }
-        let text = try Adoption.text(of: [main, shared].filter(Files.exists), without: Self.originKeys)
+        let text = try Self.text(of: [main, shared].filter(Files.exists), without: Self.originKeys)
         let dropped = ["# Written by matriarchd", "include '\(ManagedSettings.fileName)'"]
         let lines = text.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             .filter { line in !dropped.contains { line.starts(with: $0.utf8) } }
         try Files.replaceDurably(main, Array(lines.joined(separator: "\n".utf8)) + Array(ending.utf8))
         for name in Self.agentFiles { try Files.removeDurably(copy.data(name)) }
+    }
+
+    func dropPaths() throws {
+        try Files.replaceDurably(main, try Self.text(of: [main], without: AdoptedSettings.pathKeys))
+    }
+
+    /// Lines that set one of the keys become comments.
+    private static func text(of files: [String], without keys: Set<String>) throws -> [UInt8] {
+        SettingLine.text(of: try files.flatMap { try SettingLine.all(in: $0) }.commentingOut(keys))
     }
 
     /// These lines come last, so they also win over the files that postgresql.conf includes.

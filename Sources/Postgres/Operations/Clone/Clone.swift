@@ -15,7 +15,7 @@ struct Clone {
         try context.requireStopped(doing)
         try DataDirectory.checkReplaceable(instance)
         try ClosedStandby(instance: instance).forget()
-        if Files.exists(instance.adoptedMarker) {
+        if instance.holdsAdoptedPrimary {
             let directory = instance.dataDirectory
             throw PostgresError.refused(
                 doing,

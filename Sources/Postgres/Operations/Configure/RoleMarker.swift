@@ -7,6 +7,9 @@ internal import Supervision
 enum RoleMarker {
     private static let head = "Kept by matriarchd; do not change."
     private static let isolation = " Applications are isolated."
+    /// What `adopt` leaves. With the second, the operator's role keeps its password until a rotation.
+    static let adopted = "Made by matriarch adopt."
+    static let adoptedWithPassword = adopted + " The password of the operator role stays."
 
     static func text(_ configuration: ManagedConfiguration) -> String {
         let revision = configuration.security?.operatorPasswordRevision ?? 0

@@ -85,6 +85,11 @@ struct Roles {
         let (credentials, marker) = (configuration.credentials, RoleMarker.text(configuration))
         let (role, before) = (credentials.operatorRole, known[credentials.adminRole]?.comment)
         if before == marker { return }
+        if before == RoleMarker.adoptedWithPassword,
+            configuration.security?.operatorPasswordRevision ?? 0 == 0
+        {
+            return try alter(session, "comment on role %I is %L", [credentials.adminRole, marker])
+        }
         let verifier = try session.verifier(of: credentials.operatorPassword, for: role)
         // In adopted data a role of that name may be anything.
         let isNew = known[role] == nil || !RoleMarker.isMarker(before)

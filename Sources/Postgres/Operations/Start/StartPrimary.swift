@@ -24,7 +24,10 @@ struct StartPrimary {
         try ClosedStandby(instance: instance).forget()
         try Launcher(context: context).prepareStart(configuration)
         for name in ["standby.signal", "recovery.signal"] { try Files.removeDurably(instance.data(name)) }
-        // Clones may be taken from now on, and they must not get this marker.
+        // Clones may be taken from now on, and they must not get these.
+        for path in AdoptedAccess.files(in: instance.dataDirectory) where Files.exists(path) {
+            try Files.removeDurably(path)
+        }
         try Files.removeDurably(instance.adoptedMarker)
         try Launcher(context: context).start(after: nil)
         // The cluster knows this database now, so it is no longer the leftover of a bootstrap attempt.

@@ -33,11 +33,14 @@ struct StartSettings {
         let isAmple =
             Files.exists(instance.bootstrapMarker)
             || control.required["max_wal_senders"] ?? 0 >= ManagedSettings.walSenders
+        let kept = KeptSettings(of: instance)
         return [
-            "max_wal_senders": isAmple ? ManagedSettings.walSenders : ManagedSettings.fewWALSenders,
+            "max_wal_senders": kept.number("max_wal_senders")
+                ?? (isAmple ? ManagedSettings.walSenders : ManagedSettings.fewWALSenders),
             // Postgres does not start with more slots on disk than it may have.
             "max_replication_slots": max(
-                ManagedSettings.slots, try Files.list(instance.data("pg_replslot")).count),
+                kept.number("max_replication_slots") ?? ManagedSettings.slots,
+                try Files.list(instance.data("pg_replslot")).count),
         ]
     }
 
