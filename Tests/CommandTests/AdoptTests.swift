@@ -22,8 +22,6 @@ extension BadInput {
             try run("pg_ctl", ["-D", directory, "-w", "promote"])
             let psql = ["-h", node.runtimeDirectory, "-p", "7000", "-U", "postgres", "-c"]
             try run("psql", psql + ["create table treasure as select 42 as number"])
-            let old = "set password_encryption = md5; create role clerk login password 'x'"
-            try run("psql", psql + [old])
             try run("pg_ctl", ["-D", directory, "-w", "-m", "fast", "stop"])
         }
 
@@ -39,7 +37,7 @@ extension BadInput {
             let done = try node.command("adopt", old, "--json")
             #expect(done.status == 0, "\(done.error)")
             #expect(done.output.contains("\"verdict\":\"accepted\""), "\(done.output)")
-            #expect(done.output.contains("set their passwords again: clerk"), "\(done.output)")
+            #expect(done.output.contains("becomes the cluster's access rules"), "\(done.output)")
             #expect(!Files.exists(old))
             try node.start()
             try herd.until(herd.isWhole, within: LoneNode.patience)

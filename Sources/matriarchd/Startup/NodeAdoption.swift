@@ -78,6 +78,12 @@ struct NodeAdoption {
             found.append(
                 "\(directory) is the data directory of a standby, which can only join a cluster: adopt the "
                     + "primary's on its node, and here set peers and leave bootstrap_expect out")
+        } else if let own = adoption.systemIdentifier,
+            let theirs = PeerSystem(configuration: configuration).identifier, theirs != String(own)
+        {
+            found.append(
+                "\(directory) belongs to another system (\(own), the cluster's is \(theirs)): adopt "
+                    + "a standby of the cluster's primary, or start matriarchd without data, and it clones")
         }
         do { try configuration.checkNeverRan() } catch { found.append("\(error)") }
         var moved = configuration

@@ -7,12 +7,15 @@ internal import Platform
 public struct Adoption {
     public private(set) var report = AdoptionReport()
     public let isStandby: Bool
+    /// Nil when the control file can't be read.
+    public var systemIdentifier: UInt64? { try? ControlData.read(old).systemIdentifier }
     /// The port of the Postgres that runs in the directory.
     public private(set) var occupiedPort: Int?
 
     private let place: AdoptionPlace
     private let roles: AdoptedRoles
     private var server: FormerServer?
+    private var manager: FormerManager?
     private var settings: AdoptedSettings?
     private var access: AdoptedAccess?
 
@@ -48,6 +51,7 @@ public struct Adoption {
         _ = report.attempt { try checkState(isRunning: server.postmaster != nil) }
         if isPrepared { return }
         let manager = FormerManager(old: old)
+        self.manager = manager
         if let found = report.attempt(manager.obstacles) { report.obstacles += found }
 
         let settings = try AdoptedSettings(server, place)
@@ -92,9 +96,7 @@ public struct Adoption {
         var notes = [
             "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
                 + "and pg_ident.conf are not read",
-            "it follows the cluster's primary, or is rewound if it has diverged. If the cluster has another "
-                + "system identifier than \(try ControlData.read(old).systemIdentifier), the agent "
-                + "leaves the data alone",
+            "it follows the cluster's primary, or is rewound if it has diverged",
         ]
         let control = try old.run("pg_controldata", ["-D", old.dataDirectory], limit: 10)
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
@@ -142,7 +144,7 @@ public struct Adoption {
         do {
             try settings.write()
             try access?.write()
-            notes += try FormerManager(old: old).tidy()
+            notes += try manager?.tidy() ?? []
             if needsRole { notes += try roles.makeAlone() }
             try Files.replaceDurably(old.adoptedMarker, isStandby ? PostgresInstance.adoptedStandbyMark : [])
         } catch {

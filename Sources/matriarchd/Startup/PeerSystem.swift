@@ -1,0 +1,64 @@
+import Config
+import FoundationEssentials
+import Glibc
+import Platform
+
+/// Asks the peers' status pages which system identifier the cluster has, before a standby is adopted.
+///
+/// This only spares the operator a detour: an agent never uses or deletes the data of another system.
+struct PeerSystem {
+    let configuration: Configuration
+
+    private struct Status: Decodable {
+        let cluster: String
+        let system: String?
+
+        private enum CodingKeys: String, CodingKey {
+            case cluster = "cluster"
+            case system = "system_identifier"
+        }
+    }
+
+    private static let timeout: Int32 = 2
+    private static let mostBytes = 1 << 20
+
+    /// Nil when no peer knows it, as before the primary is adopted.
+    var identifier: String? {
+        for peer in configuration.peers {
+            guard let status = status(of: peer.host), status.cluster == configuration.clusterName else {
+                continue
+            }
+            if let system = status.system { return system }
+        }
+        return nil
+    }
+
+    private func status(of host: String) -> Status? {
+        guard let socket = connect(to: host) else { return nil }
+        defer { close(socket) }
+        guard (try? Sockets.write(socket, "GET /status HTTP/1.0\r\n\r\n".utf8)) != nil else { return nil }
+        var (answer, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 1 << 16))
+        while answer.count < Self.mostBytes, case let count = read(socket, &buffer, buffer.count), count > 0 {
+            answer += buffer[..<count]
+        }
+        return try? JSONDecoder().decode(Status.self, from: Data(answer.drop { $0 != UInt8(ascii: "{") }))
+    }
+
+    private func connect(to host: String) -> Int32? {
+        var hints = addrinfo()
+        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        var list: UnsafeMutablePointer<addrinfo>?
+        guard getaddrinfo(host, String(configuration.httpPort), &hints, &list) == 0, let first = list?.pointee
+        else { return nil }
+        defer { freeaddrinfo(list) }
+        let socket = Glibc.socket(first.ai_family, first.ai_socktype, 0)
+        if socket < 0 { return nil }
+        if (try? Sockets.setTimeouts(socket, seconds: Self.timeout)) != nil,
+            Glibc.connect(socket, first.ai_addr, first.ai_addrlen) == 0
+        {
+            return socket
+        }
+        close(socket)
+        return nil
+    }
+}
