@@ -6,10 +6,7 @@ import Testing
 extension RealPostgres {
     @Suite("Data that is hard to adopt", .serialized, .requiresPostgres, .requiresHerd)
     struct AdoptionMovingTests {
-        @Test(
-            "Standbys that stopped before the primary: one on an older timeline follows, a diverged "
-                + "one is rewound"
-        )
+        @Test("Without the agent's role, an old timeline follows and a diverged one is rewound")
         func pasts() throws {
             let herd = try Herd.forAdoption(joiners: 2)
             defer { _ = try? herd.destroy() }
