@@ -109,7 +109,7 @@ extension RealPostgres {
             hba_file = '\(etc)/pg_hba.conf'
             ident_file = '\(etc)/pg_ident.conf'
             external_pid_file = '\(etc)/pid'
-            include shared.conf
+            include 'shared.conf'
             END
             cat > shared.conf <<'END'
             shared_buffers = 16MB
