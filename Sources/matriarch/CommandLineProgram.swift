@@ -5,14 +5,14 @@ import Platform
 /// `matriarch`: asks the local agent and shows what it says.
 enum CommandLineProgram {
     static func run(_ arguments: [String]) -> Int32 {
-        // Not taken from the parser, which may refuse the command line.
-        let wantsJSON = arguments.prefix { $0 != "--" }.contains("--json")
-        let code = run(arguments, wantsJSON: wantsJSON)
+        // Not only taken from the parser, which may refuse the command line.
+        var wantsJSON = arguments.prefix { $0 != "--" }.contains("--json")
+        let code = run(arguments, wantsJSON: &wantsJSON)
         if wantsJSON, let failure = Transcript.failure(code) { StandardOutput.say(jsonOf: failure) }
         return code.rawValue
     }
 
-    private static func run(_ arguments: [String], wantsJSON: Bool) -> ExitCode {
+    private static func run(_ arguments: [String], wantsJSON: inout Bool) -> ExitCode {
         let parsed: ParsedArguments
         do { parsed = try ArgumentParser.parse(arguments) } catch {
             Transcript.complain("matriarch: \(error)\n")
@@ -22,7 +22,9 @@ enum CommandLineProgram {
         case .help(let text): StandardOutput.say(text)
         case .version where wantsJSON: StandardOutput.say(jsonOf: ["version": Release.version])
         case .version: StandardOutput.say("matriarch \(Release.version)\n")
-        case .run(let invocation): return run(invocation)
+        case .run(let invocation):
+            wantsJSON = invocation.wantsJSON
+            return run(invocation)
         }
         return .done
     }

@@ -44,6 +44,7 @@ extension RealPostgres {
                 try pg2.losePower()
                 try until(pg3, streamsFrom: pg1, in: herd)
                 try trial.writesGoOn()
+                try herd.until("/replica of \(pg3.name) passes") { try pg3.get("/replica").status == 200 }
                 try pg2.returnPower()
                 try until(pg3, streamsFrom: pg2, in: herd)
                 try expectServing(pg3, trial)

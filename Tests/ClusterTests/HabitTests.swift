@@ -15,6 +15,7 @@ extension RealPostgres {
                 #expect(try second.order("cluster", "show").output.contains("Primary \(first.name)"))
                 #expect(try second.command("restart", cluster).status == 64)
                 #expect(try second.command("switchover", "--leader", second.name).status == 1)
+                #expect(try second.command("list", "other", "-f", "json").output.contains(#""exit_code":64"#))
                 try expectConfig(on: second)
 
                 for words in [["2020-01-01 02:00"], ["in 1h", "--force"], ["in 1h", "--abort"]] {
@@ -28,7 +29,7 @@ extension RealPostgres {
                 #expect(
                     try second.order("status").output.contains("Scheduled: restart of \(second.name) at 2"))
                 #expect(try second.order("status", "--json").output.contains(#""time":"2"#))
-                try second.order("switchover", "--abort")
+                try second.order("switchover", "--abort", "--force")
                 try second.order("flush", cluster, "restart")
                 #expect(try second.order("status", "--json").output.contains(#""scheduled":[]"#))
 

@@ -49,6 +49,7 @@ func statusReadsBack() throws {
     report.members = [line]
     report.overrides = []
     report.blockages = []
+    report.scheduled = []
     let bytes = Endpoints.encode(report)
     #expect(try JSONDecoder().decode(StatusReport.self, from: Data(bytes)) == report)
     #expect(String(decoding: bytes, as: UTF8.self).contains("\"lsn\":\"0/5000148\""))

@@ -22,7 +22,7 @@ final class ScheduleKeeper {
     }
 
     /// A command that is later than this, in seconds, is dropped: its maintenance window may be over.
-    static let mostLateness: Int64 = 600
+    private static let mostLateness: Int64 = 600
     /// The wall clock may be set at any moment, so it is read this often, in nanoseconds.
     private static let interval: Int64 = 1_000_000_000
     private static let retryInterval: Int64 = 5_000_000_000
@@ -104,7 +104,7 @@ final class ScheduleKeeper {
         }
     }
 
-    static func reasonToDrop(secondsLate: Int64, isPaused: Bool) -> String? {
+    private static func reasonToDrop(secondsLate: Int64, isPaused: Bool) -> String? {
         if secondsLate > mostLateness { return "it is more than \(mostLateness / 60) minutes late" }
         return isPaused ? "the cluster is paused" : nil
     }
@@ -159,10 +159,12 @@ final class ScheduleKeeper {
     ///
     /// - Returns: why it failed.
     private static func restartAll(runtimeDirectory: String) -> String? {
+        var environment = ChildProcess.ownEnvironment
+        environment["MATRIARCH_RUNTIME_DIRECTORY"] = runtimeDirectory
         do {
             let child = try ChildProcess.spawn(
                 executable: try Sidecar.path(of: "matriarch"), arguments: ["restart", "--rolling"],
-                environment: ["MATRIARCH_RUNTIME_DIRECTORY": runtimeDirectory], standardOutput: .discard,
+                environment: environment, standardOutput: .discard,
                 standardError: .capture(limit: 1024), deathSignal: SIGKILL)
             let exit = child.wait() ?? .unknown
             let lines = child.captured(.error).split(separator: "\n").map { $0.trimmingPrefix("matriarch: ") }
