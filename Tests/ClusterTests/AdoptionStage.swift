@@ -34,7 +34,7 @@ struct OldPostgres {
     func shell(_ script: String) throws -> String {
         let setting = """
             set -e; cd \(node.directory); PATH=\(node.postgresBin):$PATH
-            export PGDATA=\(directory) PGHOST=\(node.directory) PGUSER=\(superuser) PGDATABASE=postgres
+            export HOME=$PWD PGDATA=\(directory) PGHOST=\(node.directory) PGUSER=\(superuser) PGDATABASE=postgres
 
             """
         let outcome = try node.run(["sh", "-c", setting + script], within: Arena.patience)
@@ -58,7 +58,9 @@ struct OldPostgres {
     func clone(_ primary: OldPostgres, as user: String? = nil) throws {
         try shell(
             "pg_basebackup -D $PGDATA -R --no-sync -c fast -d 'host=\(primary.node.address) "
-                + "user=\(user ?? superuser) password=secret application_name=old_\(node.name)'")
+                + "user=\(user ?? superuser) password=secret sslmode=disable "
+                + "application_name=old_\(node.name)'"
+        )
     }
 
     func start(_ options: String = "") throws {

@@ -154,6 +154,7 @@ extension ProxyRoute {
         let target = ProxyTarget(epoch: epoch, address: address)
         self.init(target: target, validUntil: validUntil, cutAfter: cutAfter)
         (clusterID, replicationRole) = (fields["cluster_id"], fields["replication_role"])
+        relaysReplication = fields["replication"] == "relay"
         (member, proxy) = (fields["member"], fields["proxy"].flatMap { SocketAddress($0) })
         others = (fields["others"] ?? "").split(separator: ",").compactMap { SocketAddress(String($0)) }
         peerProxies = fields["proxies"]?.split(separator: ",").compactMap { SocketAddress(String($0)) }
@@ -173,6 +174,7 @@ extension ProxyRoute {
         {
             text += " proxies=\(peers)"
         }
+        if relaysReplication { text += " replication=relay" }
         if let replicationRole { text += " replication_role=\(replicationRole)" }
         return text
     }

@@ -28,6 +28,8 @@ public struct ProxyRoute: Hashable, Sendable {
     public var clusterID: String?
     /// Standbys log in as this role, and never through a proxy.
     public var replicationRole: String?
+    /// The cluster's access rules decide who else may replicate, such as a standby that is not adopted yet.
+    public var relaysReplication = false
     /// For reads: standbys besides the target, since a cancel may come to another node than its session.
     public var others: [SocketAddress] = []
     /// The other members' proxies, which hold back replies while a cancel inside TLS is on its way. Nil when

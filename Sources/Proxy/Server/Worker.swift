@@ -24,6 +24,7 @@ final class Worker: @unchecked Sendable {
     private var primary = DirectiveBook().directive
     /// The replication role of the newest route. No session is connected before there was a route.
     private(set) var replicationRole: String?
+    private(set) var relaysReplication = false
     private(set) var hopSettings: HopSettings?
     var classes: ClientClassFile
     /// Why the last attempt to connect failed.
@@ -135,7 +136,9 @@ final class Worker: @unchecked Sendable {
     private func apply(_ new: ProxyDirective) {
         let old = directive
         directive = new
-        if case .route(let route) = new { replicationRole = route.replicationRole }
+        if case .route(let route) = new {
+            (replicationRole, relaysReplication) = (route.replicationRole, route.relaysReplication)
+        }
         if old.target != new.target {
             (isFailing, obstacle) = (false, "")
             leaveOtherTargets()

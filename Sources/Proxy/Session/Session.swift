@@ -203,7 +203,10 @@ final class Session {
         switch StartupPacket.parse(received, answered: answeredRequests) {
         case .incomplete: worker.noteUnfinished(self)
         case .invalid(let why): refuse(.protocolViolation(why))
-        case .packet(let packet):
+        case .packet(var packet):
+            if packet.kind == .replication, worker.relaysReplication {
+                packet = StartupPacket(kind: .session, length: packet.length)
+            }
             (self.packet, packetLength) = (packet.kind, packet.length)
             if arrival != nil, !packet.kind.isForServer {
                 return refuse(.protocolViolation("another proxy may only bring a session"))

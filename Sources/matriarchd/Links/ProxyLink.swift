@@ -178,6 +178,7 @@ final class ProxyLink {
         var route = ProxyRoute(target: target, validUntil: validUntil.nanoseconds, cutAfter: left)
         route.clusterID = document?.clusterID
         route.replicationRole = document?.credentials.replicationRole
+        route.relaysReplication = document?.security?.access != nil
         hops?.complete(&route, host: host, port: port, standby: target.isStandby ? standby : nil)
         if !target.isStandby {
             route.peerProxies = peerProxies?.compactMap { self.address($0.host, $0.port) }
