@@ -34,7 +34,8 @@ struct OldPostgres {
     func shell(_ script: String) throws -> String {
         let setting = """
             set -e; cd \(node.directory); PATH=\(node.postgresBin):$PATH
-            export HOME=$PWD PGDATA=\(directory) PGHOST=\(node.directory) PGUSER=\(superuser) PGDATABASE=postgres
+            export HOME=$PWD PGDATA=\(directory) PGHOST=\(node.directory)
+            export PGUSER=\(superuser) PGDATABASE=postgres
 
             """
         let outcome = try node.run(["sh", "-c", setting + script], within: Arena.patience)
