@@ -1,9 +1,46 @@
 import Config
 import Control
+import Importing
+import Platform
 
+/// `matriarch import patroni` and `matriarch import repmgr`.
 struct ImportCommand {
     let conversation: Conversation
     let configuration: Configuration
 
-    func run() -> ExitCode { .refused }
+    private struct Answer: Encodable {
+        let configuration: String
+        let sources: [String]
+        let settings: [String: String]
+        let suggestions: [Translation.Line]
+        let remarks: [Translation.Remark]
+    }
+
+    func run() -> ExitCode {
+        let translation: Translation
+        do { translation = try translate(conversation.invocation) } catch {
+            Transcript.complain("matriarch: \(error)\n")
+            return .refused
+        }
+        guard conversation.invocation.wantsJSON else {
+            StandardOutput.say(translation.text)
+            return .done
+        }
+        let settings = Dictionary(translation.settings.map { ($0.key, $0.value) }) { $1 }
+        StandardOutput.say(
+            jsonOf: Answer(
+                configuration: translation.text, sources: translation.sources, settings: settings,
+                suggestions: translation.suggestions, remarks: translation.remarks))
+        return .done
+    }
+
+    private func translate(_ invocation: Invocation) throws(ImportError) -> Translation {
+        let path = invocation["file"] ?? ""
+        let secret = configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
+        let present = Files.exists(secret) ? secret : nil
+        if invocation.entry.id == .importRepmgr {
+            return try .ofRepmgr(path, files: LocalMachine.files, secretFile: present)
+        }
+        return try .ofPatroni(path, dynamic: invocation["dynamic"], files: LocalMachine.files, secretFile: present)
+    }
 }

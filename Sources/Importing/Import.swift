@@ -1,2 +1,0 @@
-/// Turns another manager's settings file into ours.
-public enum Import {}

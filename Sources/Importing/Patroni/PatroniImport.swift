@@ -1,0 +1,257 @@
+internal import Config
+
+/// Takes each key out of Patroni's configurations as it deals with it. What is left is named as unknown.
+struct PatroniImport {
+    private var result = Translation()
+    private var local: PatroniKeys
+    private var dynamic: PatroniKeys
+    private let source: PatroniFiles
+    private let facts: PostgresFacts
+
+    private var prefix: String { source.dynamicPrefix }
+
+    init(_ source: PatroniFiles, _ files: ConfigurationFiles) {
+        self.source = source
+        (local, dynamic) = (PatroniKeys(rest: source.local), PatroniKeys(rest: source.dynamic))
+        let own = source.local["postgresql"]?.entries
+        facts = PostgresFacts(data: own?["data_dir"]?.text, configuration: own?["config_dir"]?.text, files)
+    }
+
+    mutating func run(secretFile: String?) -> Translation {
+        result.sources = source.sources
+        for warning in source.warnings { result.remark(.attention, nil, warning) }
+        if !source.local.isEmpty {
+            identity()
+            addresses()
+            roles()
+            tags()
+            peers(secretFile: secretFile)
+        }
+        durability()
+        parameters()
+        methods()
+        Self.apply(PatroniFates.local + PatroniFates.common, to: &local, prefix: "", &result)
+        Self.apply(PatroniFates.dynamic + PatroniFates.common, to: &dynamic, prefix: prefix, &result)
+        for path in local.paths() + dynamic.paths(below: prefix) {
+            result.remark(.unknown, path, "Check what it did for you.")
+        }
+        return result
+    }
+
+    private static func apply(
+        _ fates: [KeyFate], to keys: inout PatroniKeys, prefix: String, _ result: inout Translation
+    ) {
+        for fate in fates {
+            for key in fate.keys {
+                guard let value = keys.take(key) else { continue }
+                let number = fate.kind == .timer ? value.integer.map { " = \($0)" } : nil
+                result.remark(fate.kind, prefix + key + (number ?? ""), fate.text)
+            }
+        }
+    }
+
+    /// The text of a local key. A list or a mapping in its place gets a remark.
+    private mutating func text(_ key: String) -> String? {
+        guard let value = local.take(key) else { return nil }
+        if value.text == nil { result.remark(.attention, key, "NOT taken over: a single value is expected.") }
+        return value.text.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    private mutating func identity() {
+        let pairs = [("scope", "cluster_name"), ("name", "node_name"), ("postgresql.data_dir", "data_directory")]
+        for (theirs, ours) in pairs {
+            guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs)) else {
+                let text = "Not in the file, so ours has its default. PATRONI_ variables are not read."
+                result.remark(.attention, theirs, text)
+                continue
+            }
+            result.set(ours, value, from: theirs)
+        }
+        let key = "postgresql.bin_dir"
+        let shared = dynamic.take(key)?.text.flatMap { $0.isEmpty ? nil : $0 }
+        if let path = text(key) ?? shared { result.set("postgres_bin_directory", path, from: key) }
+        if local.take("postgresql.config_dir") != nil {
+            result.remark(.adopted, "postgresql.config_dir", "The settings move into the data directory.")
+        }
+    }
+
+    private mutating func addresses() {
+        let (connectKey, listenKey) = ("postgresql.connect_address", "postgresql.listen")
+        let (connect, listen) = (text(connectKey).map(Endpoint.init), text(listenKey).map(Endpoint.init))
+        let checks = text("restapi.listen").map(Endpoint.init)
+        let hosts = listen?.hosts.split(separator: ",").map { $0 == "localhost" ? "127.0.0.1" : String($0) } ?? []
+        let wildcard = hosts.first { ["*", "0.0.0.0", "::"].contains($0) }
+        let outer = hosts.first { $0 == connect?.hosts } ?? hosts.first { !$0.hasPrefix("127.") && $0 != "::1" }
+        if let connect {
+            result.setAddress(connect.hosts, from: connectKey)
+        } else if wildcard == nil, let host = outer ?? hosts.first {
+            result.setAddress(host, from: listenKey)
+        }
+        if let host = wildcard ?? outer ?? hosts.first {
+            result.set("listen_address", hosts.count > 1 && wildcard != nil ? "*" : host, from: listenKey)
+        }
+        if wildcard == nil, hosts.count > 1 {
+            let text = "Matriarch listens on one address, or with '*' on all. Clients of the others lose theirs."
+            result.remark(.attention, listenKey, text)
+        }
+        if let checks, checks.hosts != result.value(of: "listen_address") ?? "*" {
+            result.remark(.attention, "restapi.listen", "http_port listens on listen_address, as all ports do.")
+        }
+        let port = listen.map { $0.port ?? "5432" } ?? connect?.port ?? "5432"
+        if let mapped = connect?.port, mapped != port {
+            result.remark(.attention, connectKey, "Its port is not kept: members use each other's real ports.")
+        }
+        result.setPorts(
+            clients: (port, "the port of \(listenKey)"),
+            checks: checks.map { ($0.port ?? "8008", "the port of restapi.listen") })
+    }
+
+    /// Old files have the roles right below `postgresql`.
+    private mutating func roles() {
+        for base in ["postgresql.authentication.", "postgresql."] {
+            let (superuser, replication) = (base + "superuser", base + "replication")
+            if let name = text(superuser + ".username") {
+                result.set("operator_role", name, from: superuser + ".username")
+            }
+            if local.take(superuser) != nil { result.suggestPasswordFile(for: superuser) }
+            if let role = local.take(replication) {
+                result.keepReplicationRole(role.entries?["username"]?.text, of: replication)
+            }
+        }
+    }
+
+    private mutating func tags() {
+        guard var theirs = source.local["tags"]?.entries?.filter({ $0.value != .null }) else { return }
+        _ = local.take("tags")
+        var tags: [String] = []
+        let mayFailOver = theirs["nofailover"].map { !$0.isTruthy }
+        let origin = theirs.keys.sorted().map { "tags." + KeyFate.shown($0) }.joined(separator: ", ")
+        for word in ["nofailover", "nosync", "noloadbalance", "clonefrom"] {
+            guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
+            tags.append(word)
+            if value.boolean != true { result.remark(.attention, "tags.\(word)", "To Patroni any text is true.") }
+        }
+        for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
+            let path = "tags." + KeyFate.shown(key)
+            if key == "failover_priority", let priority = value.integer {
+                // In Patroni, nofailover goes before the priority.
+                result.setPriority(mayFailOver == true ? max(priority, 1) : priority, of: path, in: &tags)
+            } else if key == "sync_priority", value.integer == 0 {
+                if !tags.contains("nosync") { tags.append("nosync") }
+            } else if key == "sync_priority" || key == "nostream" {
+                result.remark(.noCounterpart, path, "Every standby streams, and commits wait for the fastest.")
+            } else if let label = Self.label(key, value) {
+                tags.append(label)
+            } else {
+                let text = "NOT taken over: it may be a secret, or it cannot be written as a label key=value."
+                result.remark(.attention, path, text)
+            }
+        }
+        guard !tags.isEmpty else { return result.remark(.needless, "tags", "None of them is in effect.") }
+        result.set("tags", tags.joined(separator: ", "), from: origin)
+    }
+
+    private static func label(_ key: String, _ value: YAML) -> String? {
+        guard let text = value.text?.trimmed, !text.isEmpty, !key.isEmpty, KeyFate.shown(key) == key,
+            !["priority", "failover_priority"].contains(key),
+            !["pass", "secret", "token", "key"].contains(where: { key.lowercased().contains($0) }),
+            !text.unicodeScalars.contains(where: { $0 == "," || $0 == "@" || $0.isUnprintable })
+        else { return nil }
+        return "\(key)=\(text)"
+    }
+
+    /// The machines of the DCS are taken for members only if this member is one of them.
+    private mutating func peers(secretFile: String?) {
+        var found: [(hosts: [String], origin: String)] = []
+        for store in PatroniFates.stores {
+            let key = store == "raft" ? "partner_addrs" : "hosts"
+            let hosts = (source.local[store]?.entries?[key]?.words ?? []).map { entry in
+                Endpoint(String(entry.split { $0 == "/" || $0 == "@" }.last ?? "")).hosts
+            }
+            guard store == "raft" || hosts.contains(where: { $0 == result.value(of: "node_address") }) else {
+                continue
+            }
+            if !hosts.isEmpty { found.append((hosts, "\(store).\(key)")) }
+        }
+        if let host = facts.upstream { found.append(([host], "primary_conninfo")) }
+        result.setPeers(
+            found.flatMap(\.hosts), from: found.map(\.origin).joined(separator: ", "), secretFile: secretFile)
+    }
+
+    private mutating func durability() {
+        let (mode, strict) = (dynamic.take("synchronous_mode"), dynamic.take("synchronous_mode_strict"))
+        let count = dynamic.take("synchronous_node_count")
+        let origin = prefix + "synchronous_mode"
+        let names = [source.local, source.dynamic].compactMap {
+            $0["postgresql"]?.entries?["parameters"]?.entries?["synchronous_standby_names"]?.text
+        }
+        if mode?.boolean == true || mode?.text?.lowercased() == "quorum" {
+            let ours = strict?.boolean == true ? "quorum_strict" : "quorum"
+            let both = origin + (strict == nil ? "" : ", \(prefix)synchronous_mode_strict")
+            result.set("synchronous_mode", ours, from: both)
+            result.noteFirstStandby()
+            if let count {
+                result.remark(
+                    count.integer == 1 ? .needless : .attention,
+                    "\(prefix)synchronous_node_count = \(count.integer.map(String.init) ?? "?")",
+                    "A commit waits for one standby of two, or two of four."
+                        + (count.integer == 1 ? "" : " That may be fewer copies than now, and so WEAKER."))
+            }
+        } else {
+            if names.first?.trimmed.isEmpty == false || facts.namesSynchronousStandbys == true {
+                result.setStrictMode(from: "synchronous_standby_names")
+            } else if mode != nil, mode?.boolean == nil {
+                result.remark(.attention, origin, "NOT taken over: it is none of true, false and quorum.")
+            } else {
+                let advice = ": a failover may lose commits. With 'auto' it loses none, from three members on"
+                result.set("synchronous_mode", "off", from: origin + " is off" + advice)
+            }
+            for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]
+            where value != nil {
+                result.remark(.needless, prefix + key, "It has no effect without Patroni's synchronous_mode.")
+            }
+        }
+        let key = "maximum_lag_on_failover"
+        guard let lag = dynamic.take(key) else { return result.set(key, "1MB", from: "Patroni's default") }
+        result.set(key, lag.integer.map(Self.size) ?? "?", from: prefix + key)
+    }
+
+    private static func size(_ bytes: Int) -> String {
+        let unit = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)].first { bytes % $0.1 == 0 } ?? ("B", 1)
+        return bytes == 0 ? "0" : "\(bytes / unit.1)\(unit.0)"
+    }
+
+    private mutating func parameters() {
+        let key = "postgresql.parameters"
+        for (path, value) in [(key, local.take(key)), (prefix + key, dynamic.take(key))] {
+            guard let value else { continue }
+            let names = (value.entries ?? [:]).keys.sorted().map(KeyFate.shown).joined(separator: ", ")
+            result.remark(
+                .adopted, "\(path) (\(names))",
+                "matriarch adopt --check lists those that will differ. Later: matriarch config set KEY=VALUE")
+            guard let list = value.entries?["unix_socket_directories"]?.words,
+                let first = list.first(where: { $0.hasPrefix("/") }),
+                !result.suggestions.contains(where: { $0.key == "proxy_socket_directory" })
+            else { continue }
+            let comment = "unix_socket_directories: for clients without a host. It leads to the primary"
+            result.suggest("proxy_socket_directory", first, comment)
+        }
+    }
+
+    /// Each way to create a database or a standby has a section of its own name.
+    private mutating func methods() {
+        let method = local.take("bootstrap.method")
+        if method != nil { result.remark(.needless, "bootstrap.method", "This served only to create the database.") }
+        let lists = ["create_replica_methods", "create_replica_method"]
+        let named = [source.local, source.dynamic].flatMap { all in
+            lists.flatMap { all["postgresql"]?.entries?[$0]?.words ?? [] }
+        }.filter { !$0.isEmpty && !$0.contains(".") && KeyFate.shown($0) == $0 }
+        let keys = (lists + named).map { "postgresql." + $0 }.joined(separator: " ")
+        let fates = [KeyFate(.noCounterpart, keys, PatroniFates.cloning)]
+        Self.apply(fates, to: &local, prefix: "", &result)
+        Self.apply(fates, to: &dynamic, prefix: prefix, &result)
+        if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil {
+            result.remark(.needless, "bootstrap." + name, "This served only to create the database.")
+        }
+    }
+}

@@ -1,0 +1,95 @@
+/// A connection string of libpq, as keywords or as a URI. libpq's own parser quotes the string, and so its
+/// password, in its errors.
+struct Conninfo {
+    private var values: [String: String] = [:]
+
+    /// Nil for a Unix socket, and for a list of hosts.
+    var host: String? {
+        [values["host"], values["hostaddr"]].compactMap { $0 }.first { host in
+            !host.isEmpty && !host.hasPrefix("/") && !host.contains { "@,".contains($0) }
+        }
+    }
+
+    var port: String? { values["port"].flatMap { $0.isEmpty ? nil : $0 } }
+    var user: String? { values["user"] }
+
+    /// Nil when libpq would refuse the string.
+    init?(_ text: String) {
+        if let scheme = ["postgresql://", "postgres://"].first(where: text.hasPrefix) {
+            guard read(uri: text.dropFirst(scheme.count)) else { return nil }
+        } else {
+            guard read(keywords: text.unicodeScalars[...]) else { return nil }
+        }
+    }
+
+    private mutating func read(keywords text: Substring.UnicodeScalarView) -> Bool {
+        var rest = text
+        func skipSpaces() { rest = rest.drop { $0.properties.isWhitespace } }
+        skipSpaces()
+        while !rest.isEmpty {
+            let key = rest.prefix { $0 != "=" && !$0.properties.isWhitespace }
+            rest = rest[key.endIndex...]
+            skipSpaces()
+            guard rest.popFirst() == "=" else { return false }
+            skipSpaces()
+            var isOpen = rest.first == "'"
+            if isOpen { rest.removeFirst() }
+            var value = String.UnicodeScalarView()
+            while let scalar = rest.popFirst() {
+                if isOpen ? scalar == "'" : scalar.properties.isWhitespace {
+                    isOpen = false
+                    break
+                }
+                value.append(scalar == "\\" ? rest.popFirst() ?? scalar : scalar)
+            }
+            if isOpen { return false }
+            values[String(key)] = String(value)
+            skipSpaces()
+        }
+        return true
+    }
+
+    private mutating func read(uri: Substring) -> Bool {
+        var rest = uri
+        if let at = rest.prefix(while: { $0 != "/" }).lastIndex(of: "@") {
+            values["user"] = Self.decoded(rest[..<at].prefix { $0 != ":" })
+            rest = rest[at...].dropFirst()
+        }
+        let server = rest.prefix { $0 != "/" && $0 != "?" }
+        // A password with a slash in it would be taken for the port.
+        if rest.prefix(while: { $0 != "?" }).contains("@") { return false }
+        if !server.contains(",") {
+            let address = Endpoint(String(server))
+            (values["host"], values["port"]) = (Self.decoded(address.hosts[...]), address.port)
+        }
+        for pair in rest.drop(while: { $0 != "?" }).dropFirst().split(separator: "&") {
+            let parts = pair.split(separator: "=", omittingEmptySubsequences: false)
+            guard parts.count == 2 else { return false }
+            values[Self.decoded(parts[0])] = Self.decoded(parts[1])
+        }
+        return true
+    }
+
+    private static func decoded(_ text: Substring) -> String {
+        var (bytes, rest) = ([UInt8](), Array(text.utf8)[...])
+        while let byte = rest.popFirst() {
+            let digits = String(decoding: rest.prefix(2), as: UTF8.self)
+            let escaped = byte == UInt8(ascii: "%") ? UInt8(digits, radix: 16) : nil
+            if escaped != nil { rest = rest.dropFirst(2) }
+            bytes.append(escaped ?? byte)
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+}
+
+/// `host`, `host:port` or `[v6]:port`. In Patroni's `listen` several hosts may share the port.
+struct Endpoint {
+    let hosts: String
+    let port: String?
+
+    init(_ text: String) {
+        let colon = text.hasSuffix("]") ? nil : text.lastIndex(of: ":")
+        hosts = text[..<(colon ?? text.endIndex)].filter { !"[] ".contains($0) }
+        port = colon.map { text[$0...].dropFirst().trimmed }
+    }
+}

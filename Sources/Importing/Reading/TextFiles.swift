@@ -1,0 +1,36 @@
+internal import Config
+
+/// Files as editors save them. Bytes that are no text become U+FFFD, which does no harm in a comment and
+/// which no setting of ours accepts.
+extension ConfigurationFiles {
+    /// - Returns: nil when there is no such file.
+    func textIfThere(_ path: String) throws(ImportError) -> String? {
+        switch bytes(path) {
+        case .failure(.missing): return nil
+        case .failure(.unreadable(let reason)): throw ImportError(path, "cannot be read: \(reason)")
+        case .success(let bytes):
+            let text = Self.decoded(bytes)
+            guard !text.utf8.contains(0) else {
+                throw ImportError(path, "is not a text file, since it holds zero bytes: save it as UTF-8")
+            }
+            return text
+        }
+    }
+
+    func text(_ path: String) throws(ImportError) -> String {
+        guard let text = try textIfThere(path) else { throw ImportError(path, "there is no such file") }
+        return text
+    }
+
+    private static func decoded(_ bytes: [UInt8]) -> String {
+        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return String(decoding: bytes[3...], as: UTF8.self) }
+        guard bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) else {
+            return String(decoding: bytes, as: UTF8.self)
+        }
+        let high = bytes[0] == 0xFE ? 0 : 1
+        let units = stride(from: 2, to: bytes.count - 1, by: 2).map {
+            UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + 1 - high])
+        }
+        return String(decoding: units, as: UTF16.self)
+    }
+}

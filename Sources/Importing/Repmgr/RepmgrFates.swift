@@ -1,0 +1,68 @@
+/// The keys of repmgr that turn into no setting of ours.
+enum RepmgrFates {
+    static let all = [
+        KeyFate(.needless, "node_id node cluster upstream_node", "Members go by their names."),
+        KeyFate(.adopted, "config_directory", "The settings move into the data directory."),
+        KeyFate(
+            .timer,
+            """
+            reconnect_attempts reconnect_interval monitor_interval_secs async_query_timeout
+            primary_notification_timeout election_rerun_interval degraded_monitoring_timeout promote_delay
+            failover_delay master_response_timeout retry_promote_interval_secs
+            """, KeyFate.failoverTime),
+        KeyFate(
+            .timer,
+            """
+            promote_check_timeout promote_check_interval primary_follow_timeout standby_follow_timeout
+            shutdown_check_timeout standby_reconnect_timeout wal_receive_check_timeout node_rejoin_timeout
+            repmgrd_standby_startup_timeout sibling_nodes_disconnect_timeout witness_sync_interval
+            """, "drain_timeout and stop_timeout limit a switchover."),
+        KeyFate(
+            .attention, "promote_command follow_command",
+            "The agent promotes and follows by itself. If these did more than call repmgr, move that into "
+                + "hook_command (operate/hooks.md)."),
+        KeyFate(
+            .attention, "failover_validation_command",
+            "hook_command is called with before-promote, but it cannot forbid the promotion."),
+        KeyFate(.noCounterpart, "event_notification_command event_notifications", KeyFate.hook),
+        KeyFate(
+            .needless,
+            """
+            service_start_command service_stop_command service_restart_command service_reload_command
+            service_promote_command pg_ctl_options repmgrd_service_start_command repmgrd_service_stop_command
+            repmgrd_pid_file repmgr_bindir repmgrd_exit_on_inactive_node standby_follow_restart
+            """, "The agent starts and stops Postgres itself: disable Postgres' own service."),
+        KeyFate(
+            .needless,
+            """
+            primary_visibility_consensus standby_disconnect_on_failover always_promote connection_check_type
+            connection_check_query reconnect_loop_sync child_nodes_check_interval child_nodes_disconnect_command
+            child_nodes_disconnect_min_count child_nodes_connected_min_count child_nodes_disconnect_timeout
+            child_nodes_connected_include_witness
+            """, "A majority elects the primary, and a primary without a majority stops itself."),
+        KeyFate(.needless, "use_replication_slots replication_type", "Standbys always have physical slots."),
+        KeyFate(
+            .needless, "ssh_options rsync_options passfile use_primary_conninfo_password",
+            "The agents have roles and connections of their own, and use no SSH."),
+        KeyFate(
+            .noCounterpart,
+            """
+            pg_basebackup_options barman_host barman_server barman_config pg_backupapi_host
+            pg_backupapi_node_name pg_backupapi_remote_ssh_command pg_backupapi_backup_id
+            """, "A new standby is always cloned from a member, by pg_basebackup with fixed options."),
+        KeyFate(.attention, "tablespace_mapping", "A clone puts each tablespace at its source's path."),
+        KeyFate(.noCounterpart, "restore_command archive_cleanup_command", KeyFate.fromArchive),
+        KeyFate(
+            .adopted, "recovery_min_apply_delay",
+            "It stays in this standby's own settings. A delayed standby is never promoted."),
+        KeyFate(
+            .noCounterpart, "log_level log_facility log_file log_status_interval loglevel logfacility logfile",
+            "The agent logs to the journal, or to standard error."),
+        KeyFate(
+            .noCounterpart,
+            """
+            monitoring_history archive_ready_warning archive_ready_critical replication_lag_warning
+            replication_lag_critical
+            """, "Use the metrics and their alert rules (operate/monitoring.md)."),
+    ]
+}

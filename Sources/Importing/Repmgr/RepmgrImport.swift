@@ -1,0 +1,116 @@
+internal import Config
+
+/// Takes each key out of a repmgr.conf as it deals with it. What is left is named as unknown.
+struct RepmgrImport {
+    private var result = Translation()
+    private var rest: [String: String]
+    private let facts: PostgresFacts
+
+    init(_ path: String, _ files: ConfigurationFiles) throws(ImportError) {
+        let file = try ConfFile(path, files)
+        guard ["node_id", "node_name", "conninfo"].contains(where: { file.values[$0] != nil }) else {
+            throw ImportError(path, "is not a repmgr.conf: it sets none of node_id, node_name and conninfo")
+        }
+        rest = file.values
+        result.sources = file.paths
+        let configuration = rest["config_directory"].flatMap { $0.isEmpty ? nil : $0 }
+        facts = PostgresFacts(data: rest["data_directory"], configuration: configuration, files)
+    }
+
+    mutating func run(secretFile: String?) -> Translation {
+        result.suggest("cluster_name", "main", "repmgr has no such name. It must be the same on all members")
+        for key in ["node_name", "data_directory"] {
+            if let value = take(key) {
+                result.set(key, value, from: key)
+            } else {
+                result.remark(.attention, key, "Not in the file, so ours has its default.")
+            }
+        }
+        if let path = take("pg_bindir") { result.set("postgres_bin_directory", path, from: "pg_bindir") }
+        connection()
+        failover()
+        durability()
+        result.setPeers(facts.upstream.map { [$0] } ?? [], from: "primary_conninfo", secretFile: secretFile)
+        result.suggestPasswordFile(for: "The role postgres")
+        result.suggest("node_kind", "witness", "On a witness ONLY. It runs no Postgres, so adopt nothing there")
+        for fate in RepmgrFates.all {
+            for key in fate.keys {
+                guard let value = rest.removeValue(forKey: key) else { continue }
+                let number = fate.kind == .timer ? Int(value).map { " = \($0)" } : nil
+                result.remark(fate.kind, key + (number ?? ""), fate.text)
+            }
+        }
+        for key in rest.keys.sorted() { result.remark(.unknown, KeyFate.shown(key), "Check what it did for you.") }
+        return result
+    }
+
+    /// An empty value is repmgr's way to leave a key unset.
+    private mutating func take(_ key: String) -> String? {
+        rest.removeValue(forKey: key).flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    private mutating func connection() {
+        let conninfo = take("conninfo").flatMap { Conninfo($0) }
+        if let host = conninfo?.host {
+            result.setAddress(host, from: "the host of conninfo")
+        } else {
+            let text = "No single host can be read from it: set node_address yourself, and check proxy_port."
+            result.remark(.attention, "conninfo", text)
+        }
+        let port = conninfo?.port.map { ($0, "the port of conninfo") } ?? facts.port.map { ($0, "Postgres' port") }
+        result.setPorts(clients: port ?? ("5432", "Postgres' default port"), checks: nil)
+        result.remark(.attention, nil, "Matriarch listens on all addresses, unless you set listen_address.")
+        if let name = take("replication_user") {
+            result.keepReplicationRole(name, of: "replication_user")
+        } else if let conninfo {
+            result.keepReplicationRole(conninfo.user, of: "the user of conninfo")
+        }
+    }
+
+    private mutating func failover() {
+        // Members that name no priority must keep their rank among those that do.
+        let given = take("priority")
+        if let priority = Int(given ?? "100") {
+            var tags: [String] = []
+            result.setPriority(priority, of: "priority", in: &tags)
+            let origin = given == nil ? "repmgr's default priority" : "priority"
+            result.set("tags", priority > 0 ? tags[0] : "nofailover", from: origin)
+        } else {
+            result.remark(.attention, "priority", "NOT taken over: it is not a whole number.")
+        }
+        if let location = take("location") {
+            result.set("region", location, from: "location")
+            result.remark(
+                .attention, "location",
+                "Only members in the primary's region vote and are promoted. If a failover may go to another "
+                    + "location, give both the same region (operate/regions.md).")
+        }
+        let mode = take("failover")
+        if mode?.lowercased() == "automatic" {
+            result.remark(.needless, "failover", "Failover is automatic, given three voters.")
+        } else {
+            result.remark(
+                .attention, mode == nil ? "failover (manual by default)" : "failover",
+                "Matriarch fails over AUTOMATICALLY. The tag nofailover keeps a member from ever becoming "
+                    + "primary, and matriarch pause suspends failovers.")
+        }
+    }
+
+    /// repmgr leaves synchronous replication to postgresql.conf, and promotes a standby with any lag.
+    private mutating func durability() {
+        switch facts.namesSynchronousStandbys {
+        case true?: result.setStrictMode(from: "synchronous_standby_names")
+        case false?:
+            result.remark(
+                .attention, nil,
+                "Postgres here names no synchronous standby. By default Matriarch makes commits wait for one, "
+                    + "from three members on: synchronous_mode = 'off' keeps replication asynchronous.")
+        case nil:
+            result.remark(
+                .attention, nil,
+                "Postgres' own settings were NOT read. If the primary has synchronous_standby_names, set "
+                    + "synchronous_mode = 'quorum_strict': the default, 'auto', is WEAKER than that. Without "
+                    + "them, 'off' keeps replication asynchronous.")
+        }
+    }
+}

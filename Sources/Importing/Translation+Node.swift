@@ -1,0 +1,124 @@
+internal import Config
+
+/// What the imports of both managers decide alike.
+extension Translation {
+    /// Clients keep their port, which becomes the proxy's. Our other ports move up until they are free.
+    mutating func setPorts(clients: (port: String, key: String), checks: (port: String, key: String)?) {
+        func number(_ given: (port: String, key: String), for ours: String) -> Int? {
+            if let port = UInt16(given.port), port > 0 { return Int(port) }
+            remark(.attention, given.key, "NOT taken over: set \(ours) yourself. A port is from 1 to 65535.")
+            return nil
+        }
+        let standard = Configuration.standard
+        let proxy = number(clients, for: "proxy_port") ?? standard.proxyPort
+        var lines = [Line(key: "proxy_port", value: "\(proxy)", comment: "\(clients.key): clients keep it")]
+        var taken = [proxy]
+        var others = [
+            ("postgres_port", standard.postgresPort), ("proxy_readonly_port", standard.proxyReadonlyPort),
+            ("peer_port", standard.peerPort), ("http_port", standard.httpPort),
+        ]
+        if let checks, let port = number(checks, for: "http_port"), port != proxy {
+            lines.append(Line(key: "http_port", value: "\(port)", comment: "\(checks.key): checks keep it"))
+            taken.append(port)
+            others.removeLast()
+        }
+        let moving = others.filter { taken.contains($0.1) }
+        taken += others.map(\.1)
+        for (key, usual) in moving {
+            var port = usual
+            while taken.contains(port) { port += 1 }
+            taken.append(port)
+            lines.append(Line(key: key, value: "\(port)", comment: "its default, \(usual), is taken"))
+        }
+        set(lines)
+        remark(
+            .attention, nil,
+            "Port \(proxy) of EVERY member leads to the primary. Send what is meant for a standby, and a load "
+                + "balancer's connections, to Postgres itself on port "
+                + "\(value(of: "postgres_port") ?? "\(standard.postgresPort)").")
+    }
+
+    mutating func setAddress(_ host: String, from key: String) {
+        set("node_address", host, from: key)
+        guard host == "localhost" || host == "::1" || host.hasPrefix("127.") else { return }
+        remark(
+            .attention, key,
+            "Other machines cannot reach a loopback address. Members on one machine need ports, a "
+                + "state_directory and a runtime_directory of their own.")
+    }
+
+    /// matriarchd refuses peers without the secret, so they stay a comment until this machine has it.
+    mutating func setPeers(_ hosts: [String], from origin: String, secretFile: String?) {
+        var seen: Set<String?> = [value(of: "node_address")]
+        let others = hosts.filter { seen.insert($0).inserted }.joined(separator: ", ")
+        let secret = Line(
+            key: "cluster_secret_file", value: secretFile ?? "/etc/matriarch/cluster.secret",
+            comment: "matriarch secret create writes it: copy it to every member")
+        let peers = Line(key: "peers", value: others, comment: origin)
+        let isKnown = !others.isEmpty && objection(to: [secret, peers]) == nil
+        if secretFile != nil { set([secret]) } else { suggest(secret.key, secret.value, secret.comment) }
+        if isKnown, secretFile != nil {
+            set([peers])
+        } else {
+            suggest(
+                "peers", isKnown ? others : "",
+                "REQUIRED on a standby, with cluster_secret_file: the other members' addresses"
+                    + (isKnown ? " (\(origin))" : ""))
+        }
+        suggest("bootstrap_expect", "1", "On the primary ONLY, until it has been adopted")
+    }
+
+    /// Postgres waits for the standbys in `synchronous_standby_names` however long they are away.
+    mutating func setStrictMode(from origin: String) {
+        set("synchronous_mode", "quorum_strict", from: origin)
+        remark(
+            .attention, origin,
+            "Matriarch chooses the synchronous standbys itself: a commit waits for one of two, or two of four, "
+                + "in the primary's region. If yours waited for more, or for certain ones, that is WEAKER.")
+        noteFirstStandby()
+    }
+
+    mutating func noteFirstStandby() {
+        remark(.attention, nil, "During the move, commits wait for no standby until the first one has joined.")
+    }
+
+    mutating func suggestPasswordFile(for origin: String) {
+        suggest(
+            "operator_password_file", "/etc/matriarch/operator.password",
+            "\(origin): a file (mode 0600) with the superuser's present password, which is not printed here")
+    }
+
+    /// The agent admits its own replication role from members only, and gives it a password. If it took
+    /// theirs, the standbys that have not moved yet would be cut off.
+    mutating func keepReplicationRole(_ name: String?, of key: String) {
+        remark(.needless, key, "Members replicate as replication_role. Yours stays: drop it after the move.")
+        guard name == Configuration.standard.replicationRole else { return }
+        set("replication_role", "matriarch_replication", from: "\(key) has the name that is our default")
+    }
+
+    mutating func setPriority(_ priority: Int, of key: String, in tags: inout [String]) {
+        tags.append("priority=\(min(max(priority, 0), 1000))")
+        if priority > 1000 { remark(.attention, key, "Priorities end at 1000: keep the members' order.") }
+    }
+}
+
+/// What Postgres' own files say, where this user may read them.
+struct PostgresFacts {
+    /// Nil when the files can't be read.
+    private(set) var namesSynchronousStandbys: Bool?
+    private(set) var upstream: String?
+    private(set) var port: String?
+
+    init(data: String?, configuration: String?, _ files: ConfigurationFiles) {
+        guard let data, data.hasPrefix("/"),
+            let main = try? ConfFile((configuration ?? data) + "/postgresql.conf", files),
+            let altered = try? ConfFile(data + "/postgresql.auto.conf", files)
+        else { return }
+        func value(_ key: String) -> String? {
+            [altered, main].compactMap { $0.values.first { $0.key.lowercased() == key }?.value }.first
+        }
+        namesSynchronousStandbys = !(value("synchronous_standby_names") ?? "").trimmed.isEmpty
+        upstream = value("primary_conninfo").flatMap { Conninfo($0)?.host }
+        port = value("port")
+    }
+}

@@ -1,0 +1,56 @@
+extension Translation {
+    private static let width = 108
+
+    /// The matriarch.conf.
+    public var text: String {
+        var text = Self.comment("Made by matriarch import from \(sources.joined(separator: ", ")).")
+        text += Self.comment("Read it to the end. Each member needs a file of its own.")
+        for line in settings { text += "\n" + Self.comment(line.comment) + line.assignment + "\n" }
+        for line in suggestions {
+            text += "\n" + Self.comment(line.comment) + "#" + line.assignment.printable + "\n"
+        }
+        for kind in Fate.allCases where remarks.contains(where: { $0.kind == kind }) {
+            text += "\n# == \(kind.heading) ==\n"
+            for remark in remarks where remark.kind == kind {
+                let keys = remark.keys.isEmpty ? "" : remark.keys.joined(separator: ", ") + ": "
+                text += Self.comment(keys + remark.text, first: "# - ", further: "#   ")
+            }
+        }
+        return text
+    }
+
+    private static func comment(_ text: String, first: String = "# ", further: String = "# ") -> String {
+        var (lines, line) = ("", "")
+        for word in text.printable.split(separator: " ") {
+            if !line.isEmpty, line.utf8.count + word.utf8.count >= width {
+                lines += line + "\n"
+                line = ""
+            }
+            line += (line.isEmpty ? (lines.isEmpty ? first : further) : " ") + word
+        }
+        return lines + line + "\n"
+    }
+}
+
+extension Translation.Line {
+    /// Escapes scalar by scalar, because a combining accent does not hide a quote from the reader.
+    var assignment: String {
+        if !value.isEmpty, value.allSatisfy({ $0.isASCII && $0.isNumber }) { return "\(key) = \(value)" }
+        let escaped = value.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "\($0)\($0)" : "\($0)" }
+        return "\(key) = '\(escaped.joined())'"
+    }
+}
+
+extension Translation.Fate {
+    fileprivate var heading: String {
+        switch self {
+        case .attention: "Check before you move"
+        case .command: "Done by a command"
+        case .noCounterpart: "No counterpart"
+        case .unknown: "Unknown, and not taken over"
+        case .timer: "Timers, not taken over"
+        case .adopted: "Taken over by matriarch adopt"
+        case .needless: "Not needed"
+        }
+    }
+}
