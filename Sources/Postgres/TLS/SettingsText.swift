@@ -6,7 +6,7 @@ enum SettingsText {
     /// As deep as Postgres lets files include each other.
     private static let mostDepth = 10
     private static let mostBytes = 16 << 20
-    private static let prefixes = ["ssl", "include", "matriarch.ssl"]
+    static let prefixes = ["ssl", "include", "matriarch.ssl"]
 
     /// The last value of each setting in the file and in what it includes, without the agent's own file. What
     /// can't be read counts as empty: Postgres reports that.
@@ -35,7 +35,10 @@ enum SettingsText {
         return names.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }.map { "\(directory)/\($0)" }
     }
 
-    private static func assignment(in line: ArraySlice<UInt8>) -> (name: String, value: String)? {
+    /// The setting in a line, if its name begins with one of the prefixes.
+    static func assignment(
+        in line: ArraySlice<UInt8>, prefixes: [String] = prefixes
+    ) -> (name: String, value: String)? {
         func isSpace(_ byte: UInt8) -> Bool { byte <= UInt8(ascii: " ") }
         let (quote, equals, comment) = (UInt8(ascii: "'"), UInt8(ascii: "="), UInt8(ascii: "#"))
         var rest = line.drop(while: isSpace)
