@@ -79,7 +79,8 @@ extension Translation {
     }
 
     mutating func noteFirstStandby() {
-        remark(.attention, nil, "During the move, commits wait for no standby until the first one has joined.")
+        remark(
+            .attention, nil, "During the move, commits wait for no standby until the first one has joined.")
     }
 
     mutating func suggestPasswordFile(for origin: String) {

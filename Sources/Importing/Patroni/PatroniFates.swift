@@ -41,7 +41,8 @@ enum PatroniFates {
             "Patroni ignores this outside the dynamic configuration, and so does the import."),
     ]
 
-    private static let mapped = "synchronous_mode synchronous_mode_strict synchronous_node_count "
+    private static let mapped =
+        "synchronous_mode synchronous_mode_strict synchronous_node_count "
         + "maximum_lag_on_failover"
 
     static let dynamic = [

@@ -47,7 +47,9 @@ struct PatroniFiles {
     private mutating func findDynamic(in data: String?) {
         var reason = "postgresql.data_dir is no absolute path"
         if let data, data.hasPrefix("/") {
-            do { return dynamic = try load(file: data + "/patroni.dynamic.json") } catch { reason = "\(error)" }
+            do { return dynamic = try load(file: data + "/patroni.dynamic.json") } catch {
+                reason = "\(error)"
+            }
         }
         var bootstrap = local["bootstrap"]?.entries
         dynamic = bootstrap?.removeValue(forKey: "dcs")?.entries ?? [:]
@@ -90,7 +92,9 @@ struct PatroniKeys {
     /// Removes the value at a path such as `postgresql.listen`. A null counts as absent.
     mutating func take(_ path: String) -> YAML? {
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
-        guard parts.count > 1 else { return rest.removeValue(forKey: path).flatMap { $0 == .null ? nil : $0 } }
+        guard parts.count > 1 else {
+            return rest.removeValue(forKey: path).flatMap { $0 == .null ? nil : $0 }
+        }
         guard let entries = rest[parts[0]]?.entries else { return nil }
         var inner = PatroniKeys(rest: entries)
         let value = inner.take(parts[1])
@@ -104,7 +108,9 @@ struct PatroniKeys {
         return rest.sorted { $0.key < $1.key }.flatMap { key, value -> [String] in
             guard sections.contains(key) else { return [prefix + KeyFate.shown(key)] }
             if value == .null { return [] }
-            return value.entries.map { PatroniKeys(rest: $0).paths(below: "\(prefix)\(key).") } ?? [prefix + key]
+            return value.entries.map { PatroniKeys(rest: $0).paths(below: "\(prefix)\(key).") } ?? [
+                prefix + key
+            ]
         }
     }
 }

@@ -58,9 +58,12 @@ struct PatroniImport {
     }
 
     private mutating func identity() {
-        let pairs = [("scope", "cluster_name"), ("name", "node_name"), ("postgresql.data_dir", "data_directory")]
+        let pairs = [
+            ("scope", "cluster_name"), ("name", "node_name"), ("postgresql.data_dir", "data_directory"),
+        ]
         for (theirs, ours) in pairs {
-            guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs)) else {
+            guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs))
+            else {
                 let text = "Not in the file, so ours has its default. PATRONI_ variables are not read."
                 result.remark(.attention, theirs, text)
                 continue
@@ -79,9 +82,11 @@ struct PatroniImport {
         let (connectKey, listenKey) = ("postgresql.connect_address", "postgresql.listen")
         let (connect, listen) = (text(connectKey).map(Endpoint.init), text(listenKey).map(Endpoint.init))
         let checks = text("restapi.listen").map(Endpoint.init)
-        let hosts = listen?.hosts.split(separator: ",").map { $0 == "localhost" ? "127.0.0.1" : String($0) } ?? []
+        let hosts =
+            listen?.hosts.split(separator: ",").map { $0 == "localhost" ? "127.0.0.1" : String($0) } ?? []
         let wildcard = hosts.first { ["*", "0.0.0.0", "::"].contains($0) }
-        let outer = hosts.first { $0 == connect?.hosts } ?? hosts.first { !$0.hasPrefix("127.") && $0 != "::1" }
+        let outer =
+            hosts.first { $0 == connect?.hosts } ?? hosts.first { !$0.hasPrefix("127.") && $0 != "::1" }
         if let connect {
             result.setAddress(connect.hosts, from: connectKey)
         } else if wildcard == nil, let host = outer ?? hosts.first {
@@ -91,15 +96,18 @@ struct PatroniImport {
             result.set("listen_address", hosts.count > 1 && wildcard != nil ? "*" : host, from: listenKey)
         }
         if wildcard == nil, hosts.count > 1 {
-            let text = "Matriarch listens on one address, or with '*' on all. Clients of the others lose theirs."
+            let text =
+                "Matriarch listens on one address, or with '*' on all. Clients of the others lose theirs."
             result.remark(.attention, listenKey, text)
         }
         if let checks, checks.hosts != result.value(of: "listen_address") ?? "*" {
-            result.remark(.attention, "restapi.listen", "http_port listens on listen_address, as all ports do.")
+            result.remark(
+                .attention, "restapi.listen", "http_port listens on listen_address, as all ports do.")
         }
         let port = listen.map { $0.port ?? "5432" } ?? connect?.port ?? "5432"
         if let mapped = connect?.port, mapped != port {
-            result.remark(.attention, connectKey, "Its port is not kept: members use each other's real ports.")
+            result.remark(
+                .attention, connectKey, "Its port is not kept: members use each other's real ports.")
         }
         result.setPorts(
             clients: (port, "the port of \(listenKey)"),
@@ -129,7 +137,9 @@ struct PatroniImport {
         for word in ["nofailover", "nosync", "noloadbalance", "clonefrom"] {
             guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
             tags.append(word)
-            if value.boolean != true { result.remark(.attention, "tags.\(word)", "To Patroni any text is true.") }
+            if value.boolean != true {
+                result.remark(.attention, "tags.\(word)", "To Patroni any text is true.")
+            }
         }
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
             let path = "tags." + KeyFate.shown(key)
@@ -139,7 +149,8 @@ struct PatroniImport {
             } else if key == "sync_priority", value.integer == 0 {
                 if !tags.contains("nosync") { tags.append("nosync") }
             } else if key == "sync_priority" || key == "nostream" {
-                result.remark(.noCounterpart, path, "Every standby streams, and commits wait for the fastest.")
+                result.remark(
+                    .noCounterpart, path, "Every standby streams, and commits wait for the fastest.")
             } else if let label = Self.label(key, value) {
                 tags.append(label)
             } else {
@@ -217,7 +228,8 @@ struct PatroniImport {
     }
 
     private static func size(_ bytes: Int) -> String {
-        let unit = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)].first { bytes % $0.1 == 0 } ?? ("B", 1)
+        let unit =
+            [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)].first { bytes % $0.1 == 0 } ?? ("B", 1)
         return bytes == 0 ? "0" : "\(bytes / unit.1)\(unit.0)"
     }
 
@@ -241,7 +253,9 @@ struct PatroniImport {
     /// Each way to create a database or a standby has a section of its own name.
     private mutating func methods() {
         let method = local.take("bootstrap.method")
-        if method != nil { result.remark(.needless, "bootstrap.method", "This served only to create the database.") }
+        if method != nil {
+            result.remark(.needless, "bootstrap.method", "This served only to create the database.")
+        }
         let lists = ["create_replica_methods", "create_replica_method"]
         let named = [source.local, source.dynamic].flatMap { all in
             lists.flatMap { all["postgresql"]?.entries?[$0]?.words ?? [] }
@@ -250,7 +264,8 @@ struct PatroniImport {
         let fates = [KeyFate(.noCounterpart, keys, PatroniFates.cloning)]
         Self.apply(fates, to: &local, prefix: "", &result)
         Self.apply(fates, to: &dynamic, prefix: prefix, &result)
-        if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil {
+        if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil
+        {
             result.remark(.needless, "bootstrap." + name, "This served only to create the database.")
         }
     }

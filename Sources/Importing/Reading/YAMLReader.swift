@@ -138,15 +138,20 @@ final class YAMLReader {
         switch raw.type {
         case YAML_ALIAS_EVENT: event.text = text(raw.data.alias.anchor) ?? ""
         case YAML_SEQUENCE_START_EVENT:
-            (event.anchor, event.tag) = (text(raw.data.sequence_start.anchor), text(raw.data.sequence_start.tag))
+            (event.anchor, event.tag) = (
+                text(raw.data.sequence_start.anchor), text(raw.data.sequence_start.tag)
+            )
         case YAML_MAPPING_START_EVENT:
-            (event.anchor, event.tag) = (text(raw.data.mapping_start.anchor), text(raw.data.mapping_start.tag))
+            (event.anchor, event.tag) = (
+                text(raw.data.mapping_start.anchor), text(raw.data.mapping_start.tag)
+            )
         case YAML_SCALAR_EVENT:
             let scalar = raw.data.scalar
             (event.anchor, event.tag) = (text(scalar.anchor), text(scalar.tag))
             let bytes = UnsafeBufferPointer(start: scalar.value, count: scalar.length)
             event.text = String(decoding: bytes, as: UTF8.self)
-            event.isPlain = event.tag.map { !$0.hasSuffix(":str") } ?? (scalar.style == YAML_PLAIN_SCALAR_STYLE)
+            event.isPlain =
+                event.tag.map { !$0.hasSuffix(":str") } ?? (scalar.style == YAML_PLAIN_SCALAR_STYLE)
         default: break
         }
         if let tag = event.tag, tag != "!", !tag.hasPrefix("tag:yaml.org,2002:") {

@@ -56,7 +56,8 @@ enum RepmgrFates {
             .adopted, "recovery_min_apply_delay",
             "It stays in this standby's own settings. A delayed standby is never promoted."),
         KeyFate(
-            .noCounterpart, "log_level log_facility log_file log_status_interval loglevel logfacility logfile",
+            .noCounterpart,
+            "log_level log_facility log_file log_status_interval loglevel logfacility logfile",
             "The agent logs to the journal, or to standard error."),
         KeyFate(
             .noCounterpart,

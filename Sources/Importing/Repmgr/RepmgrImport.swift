@@ -32,7 +32,8 @@ struct RepmgrImport {
         durability()
         result.setPeers(facts.upstream.map { [$0] } ?? [], from: "primary_conninfo", secretFile: secretFile)
         result.suggestPasswordFile(for: "The role postgres")
-        result.suggest("node_kind", "witness", "On a witness ONLY. It runs no Postgres, so adopt nothing there")
+        result.suggest(
+            "node_kind", "witness", "On a witness ONLY. It runs no Postgres, so adopt nothing there")
         for fate in RepmgrFates.all {
             for key in fate.keys {
                 guard let value = rest.removeValue(forKey: key) else { continue }
@@ -40,7 +41,9 @@ struct RepmgrImport {
                 result.remark(fate.kind, key + (number ?? ""), fate.text)
             }
         }
-        for key in rest.keys.sorted() { result.remark(.unknown, KeyFate.shown(key), "Check what it did for you.") }
+        for key in rest.keys.sorted() {
+            result.remark(.unknown, KeyFate.shown(key), "Check what it did for you.")
+        }
         return result
     }
 
@@ -57,7 +60,8 @@ struct RepmgrImport {
             let text = "No single host can be read from it: set node_address yourself, and check proxy_port."
             result.remark(.attention, "conninfo", text)
         }
-        let port = conninfo?.port.map { ($0, "the port of conninfo") } ?? facts.port.map { ($0, "Postgres' port") }
+        let port =
+            conninfo?.port.map { ($0, "the port of conninfo") } ?? facts.port.map { ($0, "Postgres' port") }
         result.setPorts(clients: port ?? ("5432", "Postgres' default port"), checks: nil)
         result.remark(.attention, nil, "Matriarch listens on all addresses, unless you set listen_address.")
         if let name = take("replication_user") {

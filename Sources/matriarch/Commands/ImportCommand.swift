@@ -41,6 +41,7 @@ struct ImportCommand {
         if invocation.entry.id == .importRepmgr {
             return try .ofRepmgr(path, files: LocalMachine.files, secretFile: present)
         }
-        return try .ofPatroni(path, dynamic: invocation["dynamic"], files: LocalMachine.files, secretFile: present)
+        return try .ofPatroni(
+            path, dynamic: invocation["dynamic"], files: LocalMachine.files, secretFile: present)
     }
 }
