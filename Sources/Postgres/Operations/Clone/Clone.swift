@@ -34,10 +34,12 @@ struct Clone {
     private func replaceData(_ doing: String, in context: OperationContext) throws {
         let instance = context.instance
         try checkSource(doing, in: context)
+        let version = try DataDirectory.binaryVersion(instance)
+        let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
+        try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         try context.cancellation.check(doing)
         // This comes first, because making room may remove the old data.
         saveDiverged(in: context)
-        let version = try DataDirectory.binaryVersion(instance)
         try OwnFiles(instance: instance).recoverKept()
         try PreviousData(instance: instance).finishTaking()
         let isForeign = isForeign(version, in: context)

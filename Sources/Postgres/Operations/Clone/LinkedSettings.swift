@@ -43,30 +43,40 @@ struct LinkedSettings {
 
     private func fetchDirectory(_ path: String, depth: Int) throws -> [String] {
         try Files.makeDirectories("\(backup)/\(path)", mode: 0o700)
-        let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
-        let names = try source.query(question, [path], until: Deadline.after(.seconds(15))).cells
-        return try names.compactMap { $0[0] }.flatMap { try fetchSettings("\(path)/\($0)", depth: depth) }
+        return try Self.settingsFiles(in: path, at: source).flatMap {
+            try fetchSettings("\(path)/\($0)", depth: depth)
+        }
     }
 
     private func fetchFile(_ path: String) throws -> [String] {
         let file = "\(backup)/\(path)"
-        if Files.exists(file) { return [] }
-        // Opening a FIFO, whose size is 0, would never end.
-        let question = """
-            select case size when 0 then ''::bytea
-                else pg_read_binary_file($1, 0, \(Self.mostBytes), true) end
-            from pg_stat_file($1, true) where not isdir
-            """
-        let bytes: [UInt8]?
-        do { bytes = try source.bytes(question, [path], until: Deadline.after(.seconds(15))) } catch {
-            // What the source's Postgres can't read it does not use.
-            if error.state == nil { throw error }
-            return []
-        }
-        guard let bytes else { return [] }
+        guard !Files.exists(file), let bytes = try Self.bytes(of: path, at: source) else { return [] }
         try Files.makeDirectories(Files.directory(of: file), mode: 0o700)
         try Files.replaceDurably(file, bytes)
         return [path]
+    }
+
+    /// The names that `include_dir` reads in a directory of the source.
+    static func settingsFiles(in path: String, at source: Session) throws -> [String] {
+        let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
+        return try source.query(question, [path], until: Deadline.after(.seconds(15))).cells.compactMap {
+            $0[0]
+        }
+    }
+
+    /// A file in the source's data directory; nil when there is none.
+    static func bytes(of path: String, at source: Session) throws -> [UInt8]? {
+        // Opening a FIFO, whose size is 0, would never end.
+        let question = """
+            select case size when 0 then ''::bytea
+                else pg_read_binary_file($1, 0, \(mostBytes), true) end
+            from pg_stat_file($1, true) where not isdir
+            """
+        do { return try source.bytes(question, [path], until: Deadline.after(.seconds(15))) } catch {
+            // What the source's Postgres can't read it does not use.
+            if error.state == nil { throw error }
+            return nil
+        }
     }
 
     private static func isInside(_ path: String) -> Bool {

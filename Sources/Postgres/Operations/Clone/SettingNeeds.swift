@@ -1,0 +1,105 @@
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// The files, libraries and locales that the source's settings name and this machine lacks.
+struct SettingNeeds {
+    let plan: ClonePlan
+    let instance: PostgresInstance
+    let source: Session
+
+    private static let preloads = ["shared", "session", "local"].map { $0 + "_preload_libraries" }
+    private static let locales = ["lc_messages", "lc_monetary", "lc_numeric", "lc_time"]
+    /// With `ssl` on, Postgres does not start without these.
+    private static let certificates = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file"]
+    private static let otherFiles = ["ssl_crl_dir", "ssl_dh_params_file", "krb_server_keyfile"]
+    private static let prefixes =
+        preloads + locales + otherFiles + [
+            "ssl", "matriarch.ssl", "archive_library", "dynamic_library_path", "log_directory",
+            "logging_collector", "stats_temp_directory",
+        ]
+
+    /// Where Postgres does not start with the cluster's settings it starts without them, so a lack is vital
+    /// only if neither works.
+    func lacks() throws -> [Lack] {
+        var files = FutureSettings(
+            source: source, dataDirectory: instance.dataDirectory, prefixes: Self.prefixes)
+        try files.read("postgresql.conf")
+        let main = files.values
+        files.values = [:]
+        try files.read("postgresql.auto.conf")
+        var altered = files.values
+        for name in OperatorTLS.replaceable
+        where altered[name]?.contains("/\(TLSFiles.directoryName)/") == true {
+            altered[name] = altered["matriarch.\(name)"]
+        }
+        let shared = Dictionary(plan.configuration.settings.map { ($0.name, $0.value) }) { $1 }
+        let wanted = lacks(under: main.merging(shared) { $1 }.merging(altered) { $1 }, files)
+        let canFallBack = !lacks(under: main.merging(altered) { $1 }, files).contains(where: \.isVital)
+        return files.missing.map { Lack(text: "\($0) (included by the settings)", isVital: true) }
+            + wanted.map { Lack(text: $0.text, isVital: $0.isVital && !canFallBack) }
+    }
+
+    private func lacks(under values: [String: String], _ files: FutureSettings) -> [Lack] {
+        let locales = Self.locales.compactMap { key in
+            values[key].flatMap { name in
+                Locales.isMissing(name) ? Lack(text: "the locale \(name) (\(key))", isVital: true) : nil
+            }
+        }
+        return missingFiles(values, files) + missingLibraries(values) + locales
+    }
+
+    private func missingFiles(_ values: [String: String], _ files: FutureSettings) -> [Lack] {
+        func path(_ key: String) -> String? { values[key].flatMap { $0.isEmpty ? nil : files.outside($0) } }
+        func unreadable(_ keys: [String], isVital: Bool) -> [Lack] {
+            keys.compactMap { key in
+                guard let path = path(key), access(path, R_OK) != 0 else { return nil }
+                return Lack(text: "\(path) (\(key)), readable by \(OwnUser.name)", isVital: isVital)
+            }
+        }
+        let stage = plan.configuration.security?.tls ?? .off
+        let keys = Self.certificates.filter { instance.replicationTLS(at: stage)?.settings[$0] == nil }
+        var lacks = unreadable(Self.otherFiles, isVital: false)
+        if stage == .off {
+            if OperatorTLS.isTrue(values["ssl"]) { lacks += unreadable(keys, isVital: true) }
+        } else {
+            // Postgres would start with the agents' certificate, which the clients of the source's reject.
+            let isPlaceholder = values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true
+            lacks += unreadable(
+                keys.filter { !isPlaceholder || !["ssl_cert_file", "ssl_key_file"].contains($0) },
+                isVital: plan.source.tls?.isOwnCertificate == true)
+        }
+        // Postgres creates the last part of the path.
+        if OperatorTLS.isTrue(values["logging_collector"]), let path = path("log_directory"),
+            access(Files.exists(path) ? path : Files.directory(of: path), W_OK) != 0
+        {
+            lacks.append(Lack(text: "\(path) (log_directory), writable by \(OwnUser.name)", isVital: true))
+        }
+        if let path = path("stats_temp_directory"), access(path, W_OK) != 0 {
+            lacks.append(
+                Lack(text: "\(path) (stats_temp_directory), writable by \(OwnUser.name)", isVital: false))
+        }
+        return lacks
+    }
+
+    private func missingLibraries(_ values: [String: String]) -> [Lack] {
+        // Every installation has plpgsql. Where that is not found, the libraries are in an unusual place.
+        guard instance.missingLibrary(in: "plpgsql") == nil else { return [] }
+        let directories = (values["dynamic_library_path"] ?? "").split(separator: ":")
+        func isThere(_ name: String) -> Bool {
+            // A relative path leads into the data directory.
+            if name.contains("/"), !name.hasPrefix("/"), !name.hasPrefix("$") { return true }
+            return ([name] + directories.map { "\($0)/\(name)" }).contains { path in
+                guard path.hasPrefix("/") else { return instance.missingLibrary(in: path) == nil }
+                return Files.exists(path) || Files.exists(path + ".so")
+            }
+        }
+        let archiver = plan.configuration.backup == nil ? ["archive_library"] : []
+        return (Self.preloads + archiver).flatMap { key in
+            let names = (values[key] ?? "").matches(of: #/"([^"]*)"|([^,"\s](?:[^,"]*[^,"\s])?)/#)
+            return names.map { String($0.1 ?? $0.2 ?? "") }.filter { !isThere($0) }.map {
+                Lack(text: "the library \($0) (\(key))", isVital: Self.preloads.contains(key))
+            }
+        }
+    }
+}
