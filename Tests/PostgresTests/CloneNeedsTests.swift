@@ -32,7 +32,7 @@ import Testing
                     END
                     echo "session_preload_libraries = 'plpgsql, \\"\(outside)/a b\\"'" >> postgresql.auto.conf
                     """)
-                b.settings = [PostgresSetting(name: "shared_preload_libraries", value: "absent")]
+                b.settings = [PostgresSetting("shared_preload_libraries", "absent")]
                 let (data, said) = (b.postgres.dataDirectory, Mutex<[String]>([]))
                 let supply = """
                     mkdir \(outside); cd \(outside); touch server.crt 'a b.so'

@@ -31,7 +31,10 @@ struct PatroniFiles {
         } else {
             throw ImportError(path, "is not a configuration of Patroni: it has no scope, name or data_dir")
         }
-        guard let given else { return findDynamic(in: own["data_dir"]?.text) }
+        guard let given else {
+            findDynamic(in: own["data_dir"]?.text)
+            return
+        }
         dynamic = try load(given)
         guard Self.isDynamic(dynamic) else {
             throw ImportError(given, "is not what patronictl show-config prints")
