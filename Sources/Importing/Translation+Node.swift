@@ -86,7 +86,7 @@ extension Translation {
     mutating func suggestPasswordFile(for origin: String) {
         suggest(
             "operator_password_file", "/etc/matriarch/operator.password",
-            "\(origin): a file (mode 0600) with the superuser's present password, which is not printed here")
+            "\(origin): the role keeps its password. Put it into a file (mode 0600), for matriarch connect")
     }
 
     /// The agent admits its own replication role from members only, and gives it a password. If it took

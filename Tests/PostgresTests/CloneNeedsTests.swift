@@ -33,7 +33,8 @@ import Testing
                     echo "session_preload_libraries = 'plpgsql, \\"\(outside)/a b\\"'" >> postgresql.auto.conf
                     """)
                 b.settings = [PostgresSetting("shared_preload_libraries", "absent")]
-                let (data, said) = (b.postgres.dataDirectory, Mutex<[String]>([]))
+                let data = b.postgres.dataDirectory
+                let said = Mutex<[String]>([])
                 let supply = """
                     mkdir \(outside); cd \(outside); touch server.crt 'a b.so'
                     printf "lc_time = C\\nshared_preload_libraries = ''\\n" > more.conf
@@ -74,13 +75,15 @@ import Testing
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
                 try a.sql("update pg_database set datctype = 'xx_XX' where datname = 'template1'")
-                let (cancellation, progress) = (Cancellation(), Mutex(""))
+                let cancellation = Cancellation()
+                let progress = Mutex("")
                 let outcome = b.context(cancellation) { word in
                     guard case .progress(let text) = word else { return }
                     progress.withLock { $0 = text }
                     cancellation.cancel()
                 }.outcome(of: try b.cloneOrder(from: a))
-                #expect(progress.withLock { $0 }.hasSuffix("has the locale xx_XX (database template1)"))
+                let said = progress.withLock { $0 }
+                #expect(said.hasSuffix("has the locale xx_XX (database template1)"))
                 #expect(outcome.reason != nil && !Files.exists(b.postgres.dataDirectory))
             }
         }
