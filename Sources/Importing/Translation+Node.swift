@@ -33,7 +33,7 @@ extension Translation {
         set(lines)
         remark(
             .attention, nil,
-            "Port \(proxy) of EVERY member leads to the primary. Send what is meant for a standby, and a load "
+            "Port \(proxy) of EVERY member leads to the primary. Send reads for a standby, and a load "
                 + "balancer's connections, to Postgres itself on port "
                 + "\(value(of: "postgres_port") ?? "\(standard.postgresPort)").")
     }
@@ -73,7 +73,7 @@ extension Translation {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
             .attention, origin,
-            "Matriarch chooses the synchronous standbys itself: a commit waits for one of two, or two of four, "
+            "Matriarch chooses the synchronous standbys: a commit waits for one of two, or two of four, "
                 + "in the primary's region. If yours waited for more, or for certain ones, that is WEAKER.")
         noteFirstStandby()
     }

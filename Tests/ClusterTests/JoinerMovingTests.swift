@@ -21,7 +21,8 @@ extension RealPostgres {
                     -keyout own.key -out own.crt
                 chown postgres own.*
                 sed -i -e '1i ssl = on' -e "1i ssl_cert_file = '\(primary.volume)/own.crt'" \
-                    -e "1i ssl_key_file = '\(primary.volume)/own.key'" \(primary.dataDirectory)/postgresql.conf
+                    -e "1i ssl_key_file = '\(primary.volume)/own.key'" \
+                    \(primary.dataDirectory)/postgresql.conf
                 """,
             ])
             try primary.order("restart", primary.name)

@@ -94,6 +94,12 @@ import Testing
         for (theirs, ours) in cases { #expect(try imported("tags: {\(theirs)}").values["tags"] == ours) }
     }
 
+    @Test func spiloNamesTheMemberBelowPostgresql() throws {
+        let result = try imported(
+            "scope: a\nrestapi: {listen: ':8008'}\npostgresql: {name: b, listen: '*:5432'}")
+        #expect(result.values["node_name"] == "b" && !result.keys(.attention).contains("restapi.listen"))
+    }
+
     @Test func theFilesOfADirectoryAreLaidOverEachOther() throws {
         let disk = Disk([
             "/p/1.yml": "scope: a\nname: a\ntags: {nosync: true, zone: x}", "/p/3.bak": "{",

@@ -53,8 +53,9 @@ import Testing
         let little: [UInt8] = windows.utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] }
         let big: [UInt8] = windows.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 255)] }
         let latin: [UInt8] = [0x23, 0xE4, 0x0A] + clean.utf8
+        let mac = Array(clean.replacing("\n", with: "\r").utf8)
         let expected = try text(Array(clean.utf8))
-        for bytes in [Array(windows.utf8), Array(clean.utf8.dropLast()), little, big, latin] {
+        for bytes in [Array(windows.utf8), Array(clean.utf8.dropLast()), little, big, latin, mac] {
             #expect(try text(bytes) == expected)
         }
     }

@@ -113,7 +113,9 @@ import Testing
                 #expect(try lacks(b).contains("collation version 1.5 of glibc (database "))
                 try a.sql("update pg_database set datcollate = 'C' where datname = 'sorted'")
                 let notes = try c.complete(c.cloneOrder(from: a))
-                #expect(notes.contains("collation version 1.5 of ICU (database icu); it has 15") == hasICU)
+                guard hasICU, Programs.binaries.hasPrefix("/usr/lib/") else { return }
+                // The ICU of a build that brings its own C++ library can't be asked.
+                #expect(notes.contains("collation version 1.5 of ICU (database icu); it has 15"), "\(notes)")
             }
         }
     }

@@ -61,7 +61,7 @@ enum PatroniFates {
                 + "(operate/logical-replication.md); a physical slot of yours does not."),
         KeyFate(
             .attention, "standby_cluster",
-            "Matriarch cannot follow a primary outside its cluster: promote this cluster before you move it."),
+            "Matriarch cannot follow a primary outside its cluster: promote this one before you move it."),
     ]
 
     /// Keys that both configurations may have.

@@ -25,7 +25,7 @@ struct PatroniFiles {
         } else if given == nil, Self.isDynamic(first) {
             dynamic = first
             warnings.append(
-                "This is the dynamic configuration alone. For names, addresses and paths run: matriarch import "
+                "This is only the dynamic configuration. For names and paths run: matriarch import "
                     + "patroni patroni.yml --dynamic \(path)")
             return
         } else {
@@ -59,7 +59,7 @@ struct PatroniFiles {
         local["bootstrap"] = bootstrap.map(YAML.mapping)
         dynamicPrefix = "bootstrap.dcs."
         warnings.append(
-            "The cluster's live settings were NOT read (\(reason)). bootstrap.dcs and Patroni's defaults were "
+            "The live settings were NOT read (\(reason)). bootstrap.dcs and Patroni's defaults were "
                 + "used, so a synchronous_mode that was turned on later is missing here. Run this as root or "
                 + "postgres on the member, or pass the output of patronictl show-config with --dynamic.")
     }

@@ -100,7 +100,8 @@ struct PatroniImport {
                 "Matriarch listens on one address, or with '*' on all. Clients of the others lose theirs."
             result.remark(.attention, listenKey, text)
         }
-        if let checks, checks.hosts != result.value(of: "listen_address") ?? "*" {
+        let listening = [checks?.hosts ?? "", result.value(of: "listen_address") ?? "*"]
+        if checks != nil, Set(listening.map { ["", "0.0.0.0", "::"].contains($0) ? "*" : $0 }).count > 1 {
             result.remark(
                 .attention, "restapi.listen", "http_port listens on listen_address, as all ports do.")
         }
@@ -133,7 +134,7 @@ struct PatroniImport {
         _ = local.take("tags")
         var tags: [String] = []
         let mayFailOver = theirs["nofailover"].map { !$0.isTruthy }
-        let origin = theirs.keys.sorted().map { "tags." + KeyFate.shown($0) }.joined(separator: ", ")
+        let origin = "from the tags " + theirs.keys.sorted().map(KeyFate.shown).joined(separator: ", ")
         for word in ["nofailover", "nosync", "noloadbalance", "clonefrom"] {
             guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
             tags.append(word)

@@ -13,7 +13,8 @@ extension ConfigurationFiles {
             guard !text.utf8.contains(0) else {
                 throw ImportError(path, "is not a text file, since it holds zero bytes: save it as UTF-8")
             }
-            return text
+            // Old editors of the Mac end lines with a carriage return alone.
+            return text.utf8.contains(UInt8(ascii: "\n")) ? text : text.replacing("\r", with: "\n")
         }
     }
 

@@ -36,9 +36,9 @@ enum RepmgrFates {
             .needless,
             """
             primary_visibility_consensus standby_disconnect_on_failover always_promote connection_check_type
-            connection_check_query reconnect_loop_sync child_nodes_check_interval child_nodes_disconnect_command
+            connection_check_query reconnect_loop_sync child_nodes_check_interval
             child_nodes_disconnect_min_count child_nodes_connected_min_count child_nodes_disconnect_timeout
-            child_nodes_connected_include_witness
+            child_nodes_connected_include_witness child_nodes_disconnect_command
             """, "A majority elects the primary, and a primary without a majority stops itself."),
         KeyFate(.needless, "use_replication_slots replication_type", "Standbys always have physical slots."),
         KeyFate(

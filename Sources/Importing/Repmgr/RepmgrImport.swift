@@ -107,7 +107,7 @@ struct RepmgrImport {
         case false?:
             result.remark(
                 .attention, nil,
-                "Postgres here names no synchronous standby. By default Matriarch makes commits wait for one, "
+                "Postgres here names no synchronous standby. By default our commits wait for one, "
                     + "from three members on: synchronous_mode = 'off' keeps replication asynchronous.")
         case nil:
             result.remark(

@@ -27,11 +27,11 @@ struct CatalogNeeds {
             .sorted(by: { $0.key ?? "" < $1.key ?? "" })
         {
             let here = locale.map { Locales.icuVersion(of: $0, in: instance) } ?? Locales.libcVersion
-            guard let theirs = group[0].version, here != theirs else { continue }
+            guard let theirs = group[0].version, let here, here != theirs else { continue }
             let text =
                 "collation version \(theirs) of \(locale == nil ? "glibc" : "ICU") (database "
-                + "\(Self.some(group.map(\.name)))); it has \(here ?? "none that can be found"). Indexes on text "
-                + "may miss rows here: reindex if this member becomes primary"
+                + "\(Self.some(group.map(\.name)))); it has \(here). Indexes on text may miss rows here: "
+                + "reindex if this member becomes primary"
             lacks.append(Lack(text: text, isVital: false))
         }
         return lacks + (try extensions())

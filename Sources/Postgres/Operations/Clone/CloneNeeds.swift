@@ -9,7 +9,7 @@ struct Lack: Equatable {
     let isVital: Bool
 }
 
-/// Names what this machine lacks before anything is copied, and waits for what a new member cannot do without.
+/// Names what this machine lacks before anything is copied. A new member waits for what is vital.
 ///
 /// A member that has data never waits: it keeps its own settings, and the cluster may need its copy.
 struct CloneNeeds {

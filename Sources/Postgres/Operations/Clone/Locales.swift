@@ -15,15 +15,19 @@ enum Locales {
             .map(String.init)
     }
 
-    /// Asks the ICU that the server is linked with; nil where there is none.
+    /// Asks the ICU that the server is linked with.
+    ///
+    /// - Returns: "no ICU" for a server without it. Nil where it can't be loaded, as when it needs a newer
+    ///   C++ library than this process has.
     static func icuVersion(of locale: String, in instance: PostgresInstance) -> String? {
         typealias Open = @convention(c) (UnsafePointer<CChar>, UnsafeMutablePointer<Int32>) -> OpaquePointer?
         typealias Version = @convention(c) (OpaquePointer, UnsafeMutablePointer<UInt8>) -> Void
         typealias Close = @convention(c) (OpaquePointer) -> Void
         guard let linked = run("/usr/bin/ldd", [instance.program("postgres")], [:])?.output,
-            let match = linked.firstMatch(of: #/libicui18n\.so\.(\d+) => (\/\S+)/#),
-            let library = dlopen(String(match.2), RTLD_NOW)
+            linked.contains("libc.so")
         else { return nil }
+        guard let match = linked.firstMatch(of: #/libicui18n\.so\.(\d+) => (\/\S+)/#) else { return "no ICU" }
+        guard let library = dlopen(String(match.2), RTLD_NOW) else { return nil }
         defer { dlclose(library) }
         // ICU's functions have its major version in their names.
         func function<Function>(_ name: String, _ type: Function.Type) -> Function? {
