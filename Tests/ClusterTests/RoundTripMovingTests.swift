@@ -26,7 +26,9 @@ extension RealPostgres {
             }
         }
 
-        @Test("In from Patroni, a failover, out, and Patroni has all three again", .requiresTools("patroni", "etcd"))
+        @Test(
+            "In from Patroni, a failover, out, and Patroni has all three again",
+            .requiresTools("patroni", "etcd"))
         func patroni() throws {
             let herd = try Arena.makeHerd(lease: Arena.longLease)
             let patroni = try PatroniCluster(.synchronous, on: BareMachines(of: herd)).start()
@@ -70,7 +72,8 @@ extension RealPostgres {
         private func handOver(_ herd: Herd, _ primary: HerdNode, to patroni: PatroniCluster) throws -> Int {
             let leader = try #require(herd.nodes.firstIndex { $0 === primary })
             let remove = "patronictl -c \(patroni.configuration(of: leader)) remove compare"
-            let removed = try primary.script("printf 'compare\\nYes I am aware\\n\(primary.name)\\n' | \(remove)")
+            let removed = try primary.script(
+                "printf 'compare\\nYes I am aware\\n\(primary.name)\\n' | \(remove)")
             try #require(removed.status == 0, "\(removed.output)\(removed.error)")
             try patroni.start(leader, data: primary.dataDirectory)
             try herd.until("Patroni leads", within: Arena.patience) {
@@ -79,7 +82,9 @@ extension RealPostgres {
             for (member, node) in herd.nodes.enumerated() where member != leader {
                 try patroni.start(member, data: node.dataDirectory)
             }
-            let slots = "select string_agg(slot_name || ':' || active, ' ' order by slot_name) from pg_replication_slots"
+            let slots =
+                "select string_agg(slot_name || ':' || active, ' ' order by slot_name) "
+                + "from pg_replication_slots"
             let expected = herd.others(than: primary).map { "\($0.name):true" }.joined(separator: " ")
             waitUntil("the standbys use Patroni's slots, and ours are gone", within: Arena.patience) {
                 (try? primary.ask(plain: slots)) == expected
@@ -109,7 +114,9 @@ extension RealPostgres {
         private func identities(_ herd: Herd, _ door: Door) throws -> [String?] {
             let question = "select system_identifier from pg_control_system()"
             return try [Session(door, within: .seconds(20)).value(question)]
-                + herd.nodes.map { try Tool.run(["stat", "--format=%i %W", $0.dataDirectory + "/base/1/PG_VERSION"]) }
+                + herd.nodes.map {
+                    try Tool.run(["stat", "--format=%i %W", $0.dataDirectory + "/base/1/PG_VERSION"])
+                }
         }
     }
 }

@@ -40,7 +40,8 @@ extension RealPostgres {
                     try #require(status == 0 || log.contains("was released"), "step \(step): \(log)")
                     let sums =
                         "find data -path data/base -prune -o -path data/pg_wal -prune -o -type f "
-                        + "! -name tls_server.pem ! -path '*.tmp/*' -print | sort | xargs cksum; ls state/state.*"
+                        + "! -name tls_server.pem ! -path '*.tmp/*' -print | sort | xargs cksum; "
+                        + "ls state/state.*"
                     results.insert(try victim.script(place + sums).output)
                 } while step > 0
                 #expect(step < -20 && results.count == 1, "\(-step) steps, \(results.count) results")

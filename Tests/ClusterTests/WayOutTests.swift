@@ -83,7 +83,8 @@ extension RealPostgres {
                 try node.ask(plain: slots) == (isPrimary ? "logical:false physical:true physical:true" : nil))
             #expect(try node.ask(plain: "show work_mem") == "7MB")
             let ours =
-                "select count(*) from pg_file_settings where sourcefile ~ '/matriarch[^/]*$' or error is not null"
+                "select count(*) from pg_file_settings "
+                + "where sourcefile ~ '/matriarch[^/]*$' or error is not null"
             #expect(try node.ask(plain: ours) == "0")
             #expect(try node.script("ls \(node.dataDirectory) | grep matriarch").output == "")
             #expect(Files.exists(node.dataDirectory + "/before-release/matriarch_hba.conf"))
@@ -108,7 +109,7 @@ extension RealPostgres {
                 try ["disable", "verify-full"].map { mode in
                     let target =
                         "host=\(node.address) port=\(port) user=\(user) password=\(password) "
-                        + "dbname=postgres sslmode=\(mode) sslrootcert=\(authority)"
+                        + "dbname=postgres sslmode=\(mode) sslcert=none sslrootcert=\(authority)"
                     let status = try node.script("\(node.postgresBin)/psql -w '\(target)' -c ''").status
                     return "\(user):\(status == 0 ? "yes" : "no")"
                 }

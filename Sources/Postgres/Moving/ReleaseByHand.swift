@@ -33,8 +33,8 @@ public struct ReleaseByHand {
         guard !others.isEmpty else { return [] }
         return [
             "WARNING: this node was the primary when its agent last ran, and no agent answers on "
-                + "\(others.map(\.id.name).joined(separator: ", ")). If one of them was promoted since, or runs "
-                + "where this node can't reach it, there will be two primaries",
+                + "\(others.map(\.id.name).joined(separator: ", ")). If one of them was promoted since, "
+                + "or runs where this node can't reach it, there will be two primaries",
             "WARNING: release the other members too, before a matriarchd starts there: they would elect a "
                 + "new primary",
         ]
@@ -60,8 +60,8 @@ public struct ReleaseByHand {
         if Self.answers(other.address, other.peerPort) {
             throw PostgresError.refused(
                 Self.doing,
-                "the agent of \(other.id) answers, and may promote another member: start matriarchd here, and "
-                    + "run `matriarch release` again")
+                "the agent of \(other.id) answers, and may promote another member: start matriarchd here, "
+                    + "and run `matriarch release` again")
         }
         guard other.kind == .data else { return }
         for port in Set([other.postgresPort, member.port(of: other)]).sorted()

@@ -26,14 +26,14 @@ struct ReleasedFiles {
         }
         contents = texts.mapValues { Array($0.utf8) }
 
-        let entries = try settings.entries(tls: tls.settings)
-        contents["postgresql.conf"] = try settings.main(with: entries)
+        let winning = try tls.settings + settings.raised()
+        contents["postgresql.conf"] = try settings.main(with: winning)
         let removed =
-            OperatorTLS.replaceable + tls.settings.map(\.key)
+            OperatorTLS.replaceable + winning.map(\.key)
             + ["primary_conninfo", "primary_slot_name", "synchronous_standby_names"]
         let automatic = try tls.restored + following(verification: tls.verification)
         contents["postgresql.auto.conf"] = try settings.automatic(
-            without: Set(removed), with: ReleasedSettings.quoted(automatic))
+            without: Set(removed), with: automatic)
 
         notes = try replicationNotes + slotNotes() + tls.notes + archiveNotes(settings.backupTool)
         let hba = try? Files.readText(AccessRules.hbaFile(member.instance))
@@ -42,8 +42,8 @@ struct ReleasedFiles {
         }
         notes.append(
             "A superuser without a password, as \(OwnUser.name) or root: psql -h "
-                + "\(member.socketDirectory.asShellWord) -p \(member.port) -U \(access.localRole.asShellWord) "
-                + "postgres")
+                + "\(member.socketDirectory.asShellWord) -p \(member.port) "
+                + "-U \(access.localRole.asShellWord) postgres")
     }
 
     /// A standby's settings. They go where `pg_basebackup -R` puts them, and Patroni looks for them.
@@ -55,7 +55,9 @@ struct ReleasedFiles {
             ("dbname", "postgres"),
             ("application_name", member.record.map(member.applicationName) ?? member.name),
         ]
-        let words = (parameters + verification).map { key, value in
+        // libpq gives up on TLS when it may not look for a client certificate in the home directory.
+        let secured = verification.isEmpty ? [] : verification + [(key: "sslcert", value: "none")]
+        let words = (parameters + secured).map { key, value in
             let isWord = !value.contains { $0.isWhitespace || "'\\".contains($0) }
             return isWord ? "\(key)=\(value)" : "\(key)='\(value.escaped("\\'"))'"
         }
@@ -114,5 +116,5 @@ struct ReleasedFiles {
 
 extension String {
     /// The string as one word of a command that an operator is to type.
-    fileprivate var asShellWord: String { DataRelease.shellWord(self) }
+    fileprivate var asShellWord: String { ReleasedData.shellWord(self) }
 }

@@ -56,8 +56,8 @@ struct ReleasedTLS {
         files[Self.serverName] = try authority.server(names: names, until: end)
         settings += [("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName)]
         notes.append(
-            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and nothing renews "
-                + "it. Clients verify it by the same authority as before (\(Self.authorityName))")
+            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and nothing "
+                + "renews it. Clients verify it by the same authority as before (\(Self.authorityName))")
     }
 
     private mutating func copy(_ given: ReleasedMember.CertificateFiles, isRequired: Bool) throws {

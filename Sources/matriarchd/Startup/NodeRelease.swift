@@ -37,7 +37,7 @@ struct NodeRelease {
     /// From here on the node is released, whatever fails afterwards.
     func begin(_ document: ClusterDocument) throws {
         try instance.forgetRelease()
-        let kept = member(of: document).map { DataRelease($0).unusedKeepingPlace }
+        let kept = member(of: document).map { ReleasedData($0).unusedKeepingPlace }
         try ReleaseMark(document: document, kept: kept).write(configuration)
     }
 
@@ -65,11 +65,11 @@ struct NodeRelease {
         guard let member = member(of: document) else {
             throw StartError("data_directory = '\(instance.dataDirectory)' is empty: put the data back")
         }
-        let notes = try DataRelease(member).run(keepingIn: kept)
+        let notes = try ReleasedData(member).run(keepingIn: kept)
         let words = [
             instance.binDirectory + "/pg_ctl", instance.dataDirectory, instance.dataDirectory + ".log",
         ]
-        .map(DataRelease.shellWord)
+        .map(ReleasedData.shellWord)
         let start = "  sudo -u \(OwnUser.name) \(words[0]) -D \(words[1]) -l \(words[2]) start"
         let passwords =
             "The passwords of \(document.credentials.operatorRole) and "
@@ -121,9 +121,10 @@ struct NodeRelease {
     /// Why the agent does not start, and how to come back.
     var refusal: String {
         let mark = ReleaseMark.path(configuration)
+        let data = ReleasedData.shellWord(instance.dataDirectory)
         let way =
             instance.hasData
-            ? "run `matriarch adopt --stop \(DataRelease.shellWord(instance.dataDirectory))`, on the primary first"
+            ? "run `matriarch adopt --stop \(data)`, on the primary first"
             : "adopt the data where it is now (`matriarch adopt`), or delete \(mark) to start without data"
         return "this node was released, and matriarchd leaves its Postgres alone: run `systemctl disable "
             + "matriarchd`. To come back, \(way)"

@@ -80,7 +80,7 @@ struct ReleaseProgram {
             throw StartError("somebody has started Postgres in \(configuration.dataDirectory): stop it first")
         }
         let warnings = document.isReleased ? [] : try ReleaseByHand(member, state).check()
-        return try ["\(configuration.nodeName) becomes \(member.role)"] + DataRelease(member).preview()
+        return try ["\(configuration.nodeName) becomes \(member.role)"] + ReleasedData(member).preview()
             + warnings
     }
 
@@ -88,7 +88,7 @@ struct ReleaseProgram {
         let directory = configuration.stateDirectory
         guard !configuration.stateSlots.isEmpty else {
             throw StartError(
-                "there is no state in \(directory): matriarchd has not run here, so there is nothing to release"
+                "there is no state in \(directory), so there is nothing to release"
             )
         }
         var file = TwoSlotFile(directory: directory)

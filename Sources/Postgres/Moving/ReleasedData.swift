@@ -7,7 +7,7 @@ internal import Supervision
 ///
 /// All new files are written aside before the first old one changes, so a run after a crash at any step has
 /// the same result.
-public struct DataRelease {
+public struct ReleasedData {
     private let member: ReleasedMember
 
     private var instance: PostgresInstance { member.instance }
@@ -17,7 +17,7 @@ public struct DataRelease {
     private static let agentFiles = [
         ManagedSettings.fileName, ClusterSettingsFile.name, ClusterSettingsFile.provenName,
         "matriarch_upstream.conf", SlotRecord.fileName, SettingOverrides.fileName, "matriarch_ident.conf",
-        "matriarch_hba.conf", "matriarch.founding", "matriarch.adopted",
+        "matriarch_hba.conf", "matriarch.founding", "matriarch.adopted", KeptSettings.fileName,
     ]
 
     public init(_ member: ReleasedMember) { self.member = member }
@@ -100,6 +100,7 @@ public struct DataRelease {
 
     private func removeAgentFiles() throws {
         for name in Self.agentFiles + ["recovery.signal"] { try Files.removeDurably(instance.data(name)) }
+        for path in AdoptedAccess.files(in: instance.dataDirectory) { try Files.removeDurably(path) }
         try SlotFiles(instance: instance).discardFetched()
         try ClosedStandby(instance: instance).forget()
         // The agent's keys and passwords in the runtime directory.
@@ -121,7 +122,7 @@ public struct DataRelease {
 extension PostgresInstance {
     /// Nil unless a release has made the data directory plain.
     public var releaseNotes: [String]? {
-        (try? Files.readText(DataRelease.note(in: dataDirectory)))?.split(separator: "\n").map(String.init)
+        (try? Files.readText(ReleasedData.note(in: dataDirectory)))?.split(separator: "\n").map(String.init)
     }
 
     /// Whether `adopt` has prepared data that no agent has started yet.
@@ -134,7 +135,7 @@ extension PostgresInstance {
 
     /// Takes the note of a release out of data that was adopted since.
     public func forgetRelease() throws {
-        for path in [dataDirectory, adoptedDirectory].map(DataRelease.note) where Files.exists(path) {
+        for path in [dataDirectory, adoptedDirectory].map(ReleasedData.note) where Files.exists(path) {
             try Files.removeDurably(path)
         }
     }
