@@ -71,8 +71,16 @@ extension RealPostgres {
                 try herd.until(.counted(2), within: Arena.patience)
 
                 let standbys = herd.others(than: primary)
-                for node in standbys + [primary] { try node.stop() }
-                for node in herd.nodes { try expectRefusal(on: node, "--yes", flags: []) }
+                // This node's guard, proxy and Postgres run on.
+                try standbys[1].signalAgent(SIGKILL)
+                try herd.until("the killed agent is missed") {
+                    try primary.view().member(standbys[1].name)?.reachable == false
+                }
+                for node in [standbys[0], primary] { try node.stop() }
+                try expectRefusal(on: primary, "port 5432 of \(standbys[1].name) is open")
+                try standbys[1].order("release", "--yes")
+                try herd.until("nothing runs there") { standbys[1].processes.isEmpty }
+                for node in [standbys[0], primary] { try expectRefusal(on: node, "--yes", flags: []) }
                 #expect(
                     try primary.order("release", "--dry-run").output.contains("there will be two primaries"))
                 let signal = standbys[0].dataDirectory + "/standby.signal"
@@ -102,6 +110,47 @@ extension RealPostgres {
                 try primary.startAsTold(try primary.order("release", "--yes").output)
                 try former.heal()
                 try expectRefusal(on: former, "a primary answers there")
+            }
+        }
+
+        @Test("A primary that has handed over is released only as a standby")
+        func handedOver() throws {
+            let herd = try Arena.makeHerd()
+            try herd.story(once: .counted(2)) {
+                let former = try herd.primary()
+                try former.stop()
+                try herd.until(.primary(isNot: former.name), within: Arena.patience)
+                let primary = try herd.primary()
+                for node in herd.others(than: former) where node !== primary { try node.stop() }
+                try primary.stop()
+                try expectRefusal(on: former, "create standby.signal")
+                try herd.machine.write("", to: former.dataDirectory + "/standby.signal")
+                for node in herd.nodes {
+                    try node.startAsTold(try node.order("release", "--yes").output)
+                    #expect(
+                        try node.ask(plain: "select pg_is_in_recovery()") == (node === primary ? "f" : "t"))
+                }
+            }
+        }
+
+        @Test("The primary of a released cluster opens as one, although it was last started as a standby")
+        func frozenPrimary() throws {
+            let herd = try Arena.makeHerd()
+            try herd.story(once: .counted(2)) {
+                let primary = try herd.primary()
+                let (standbys, data) = (herd.others(than: primary), primary.dataDirectory)
+                try herd.machine.makeDirectory(primary.stateDirectory + "/released.new")
+                for node in standbys { try node.order("release", "--yes") }
+                #expect(try primary.waitForAgent(within: Arena.patience) == .status(78))
+                let control = "\(primary.postgresBin)/pg_ctl -D \(data) -l \(data).log"
+                let frozen = try primary.script(
+                    "rmdir \(primary.stateDirectory)/released.new && touch \(data)/standby.signal && "
+                        + "\(control) -o '-k \(data) -p 5433' start && \(control) stop")
+                try #require(frozen.status == 0, "\(frozen.error)")
+                for node in [primary] + standbys { try node.startAsTold(try node.order("release").output) }
+                let streaming = "select count(*) from pg_stat_replication where sync_state = 'quorum'"
+                try waitUntil("both standbys stream") { try primary.ask(plain: streaming) == "2" }
+                _ = try primary.ask(plain: "create table written()")
             }
         }
 

@@ -10,7 +10,6 @@ public struct ReleaseByHand {
 
     private static let patience = Duration.seconds(3)
     private static let doing = "this data would start as a primary"
-    private static let remedy = "start matriarchd on all members, and run `matriarch release` while they run"
 
     public init(_ member: ReleasedMember, _ state: DurableState) {
         (self.member, self.state) = (member, state)
@@ -27,50 +26,65 @@ public struct ReleaseByHand {
         if Files.exists(member.instance.standbySignal) {
             return ["The cluster has not agreed to this. Only this node is released, and it stays a standby"]
         }
-        try checkState()
+        // The others may have committed what this member only accepted.
+        for document in [member.document, newest] where document.primaryMember?.name != member.name {
+            throw PostgresError.refused(
+                Self.doing,
+                "the last primary that this node knows is \(document.primaryMember?.name ?? "none"): start "
+                    + "matriarchd so that it rejoins, or create standby.signal in the data directory")
+        }
         let others = member.document.members.filter { $0.id.name != member.name }
-        for other in others { try checkSilence(of: other) }
-        guard !others.isEmpty else { return [] }
+        let unseen = try others.filter { try !isProvenStandby($0) && $0.kind == .data }.map(\.id.name)
+        guard !unseen.isEmpty else { return [] }
+        let names = unseen.joined(separator: ", ")
+        if let signOfSuccessor {
+            throw PostgresError.refused(
+                Self.doing,
+                "\(signOfSuccessor). Release \(names) first, and start Postgres there: if none is a primary, "
+                    + "run this again. Otherwise create standby.signal in the data directory first")
+        }
         return [
-            "WARNING: this node was the primary when its agent last ran, and no agent answers on "
-                + "\(others.map(\.id.name).joined(separator: ", ")). If one of them was promoted since, "
-                + "or runs where this node can't reach it, there will be two primaries",
+            "WARNING: this node was the primary when its agent last ran, and nothing answers on \(names). If "
+                + "another member was promoted since, or runs where this node can't reach it, there will be "
+                + "two primaries",
             "WARNING: release the other members too, before a matriarchd starts there: they would elect a "
                 + "new primary",
         ]
     }
 
-    private func checkState() throws {
-        func refusal(_ reason: String) -> PostgresError { .refused(Self.doing, "\(reason): \(Self.remedy)") }
-        // The others may have committed what this member only accepted.
-        let newest = state.hard.accepted?.document ?? member.document
-        for document in [member.document, newest] where document.primaryMember?.name != member.name {
-            throw refusal(
-                "the last primary that this node knows is \(document.primaryMember?.name ?? "none")")
+    private var newest: ClusterDocument { state.hard.accepted?.document ?? member.document }
+
+    private var signOfSuccessor: String? {
+        // A switchover takes its first step when it is committed.
+        if let target = member.document.switchover?.target, newest.switchover != nil {
+            return "a switchover to \(target) had begun when the agent stopped"
         }
-        if let target = newest.switchover?.target {
-            throw refusal("a switchover to \(target) had begun when the agent stopped")
-        }
-        if state.hard.term > newest.primary?.epoch ?? 0, state.hard.votedFor?.candidate.name != member.name {
-            throw refusal("another member may have been elected since this node was the primary")
-        }
+        let hasMovedOn = state.hard.term > (newest.primary?.epoch ?? 0)
+        return hasMovedOn && state.hard.votedFor?.candidate.name != member.name
+            ? "another member may have been elected since this node was the primary" : nil
     }
 
-    private func checkSilence(of other: Member) throws {
+    /// - Returns: false when nothing answers there.
+    /// - Throws: when an agent answers, or something that may be a primary.
+    private func isProvenStandby(_ other: Member) throws -> Bool {
         if Self.answers(other.address, other.peerPort) {
             throw PostgresError.refused(
                 Self.doing,
                 "the agent of \(other.id) answers, and may promote another member: start matriarchd here, "
                     + "and run `matriarch release` again")
         }
-        guard other.kind == .data else { return }
-        for port in Set([other.postgresPort, member.port(of: other)]).sorted()
-        where Self.answers(other.address, port) {
+        guard other.kind == .data else { return false }
+        let ports = Set([other.postgresPort, member.port(of: other)]).sorted().filter {
+            Self.answers(other.address, $0)
+        }
+        for port in ports {
             guard let doubt = doubt(about: other, port) else { continue }
             throw PostgresError.refused(
-                Self.doing, "port \(port) of \(other.id) is open, and \(doubt): find out which is the primary"
-            )
+                Self.doing,
+                "port \(port) of \(other.id) is open, and \(doubt). If \(other.id) is a standby whose proxy "
+                    + "still runs, release that node first")
         }
+        return !ports.isEmpty
     }
 
     /// Nil for a standby that has not followed a later primary.

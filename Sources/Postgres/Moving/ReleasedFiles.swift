@@ -18,7 +18,7 @@ struct ReleasedFiles {
         let access = ReleasedAccess(member: member, isEncrypted: !tls.verification.isEmpty)
         var texts = tls.files
         (texts["pg_hba.conf"], texts["pg_ident.conf"]) = (access.hba, access.ident)
-        if member.upstream != nil {
+        if !member.staysPrimary {
             let credentials = member.document.credentials
             let fields = [credentials.replicationRole, credentials.replicationPassword]
             texts[Self.passwordName] =
