@@ -93,6 +93,7 @@ public struct ReleaseByHand {
         let parameters = [
             "host": other.address, "port": "\(port)", "user": credentials.replicationRole,
             "password": credentials.replicationPassword, "dbname": "postgres", "gssencmode": "disable",
+            "sslcert": TLSFiles(member.instance).absent,
         ]
         let question = "select pg_is_in_recovery(), timeline_id from pg_control_checkpoint()"
         do {
