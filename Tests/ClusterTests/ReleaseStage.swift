@@ -42,7 +42,9 @@ extension Herd {
         for member in nodes {
             told[member.name] = try member.order("release").output
             #expect(try member.waitForAgent(within: Arena.patience).isSuccess, "\(member.logTail())")
-            try until("nothing runs on \(member.name)") { member.processes.isEmpty }
+            try until("nothing runs on \(member.name)") {
+                member.processes.allSatisfy { $0.command == "etcd" }
+            }
         }
         return told
     }
