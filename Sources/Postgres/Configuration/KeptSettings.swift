@@ -4,8 +4,6 @@ internal import Platform
 /// them in place of its own. Postgres does not read this file, and a first clone gets its source's.
 struct KeptSettings {
     static let fileName = "matriarch_kept.conf"
-    /// Not a setting: a role that the agent can log in as until its own has arrived by WAL.
-    static let superuserKey = "superuser"
 
     var values: [String: String] = [:]
 

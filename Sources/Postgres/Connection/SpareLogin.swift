@@ -41,11 +41,10 @@ struct SpareLogin {
         let seen = (try? Files.readText(file))?.split(separator: "\n").map(String.init) ?? []
         var roles = seen
         // An adopted standby may have neither the agent's role nor the operator's yet.
-        let kept = KeptSettings(of: instance).values
-        let adopted = kept.isEmpty ? nil : kept[KeptSettings.superuserKey] ?? OwnUser.name
-        for case let role? in [instance.operatorRole, adopted] where !roles.contains(role) {
-            roles.append(role)
-        }
+        let isAdopted = Files.exists(instance.data(KeptSettings.fileName))
+        let stored = isAdopted ? StoredSuperusers.names(in: instance) : []
+        for role in [instance.operatorRole].compactMap(\.self) + stored
+        where !roles.contains(role) && role != instance.adminRole { roles.append(role) }
         return roles.filter(Self.isPlain)
     }
 

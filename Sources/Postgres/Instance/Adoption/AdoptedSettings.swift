@@ -84,7 +84,6 @@ struct AdoptedSettings {
         if try slots + Self.spareSlots.least > max(ManagedSettings.slots, number("max_replication_slots")) {
             kept.values["max_replication_slots"] = String(slots + Self.spareSlots.ample)
         }
-        kept.values[KeptSettings.superuserKey] = server.session?.user
         return kept
     }
 

@@ -46,7 +46,8 @@ public struct Adoption {
         let server = try FormerServer(old, password: terms.operatorPassword)
         self.server = server
         if let pid = server.postmaster?.entry.pid, !mayRun || isPrepared {
-            report.obstacles.append("Postgres runs in it (process \(pid)): stop it first, or add --stop")
+            let other = mayRun ? "" : ", or add --stop"
+            report.obstacles.append("Postgres runs in it (process \(pid)): stop it first\(other)")
         }
         _ = report.attempt { try checkState(isRunning: server.postmaster != nil) }
         if isPrepared { return }
@@ -62,7 +63,7 @@ public struct Adoption {
         report.differences = try differences.all()
         report.lines += try differences.notes()
         if isStandby {
-            report.lines += try standbyNotes(server)
+            report.lines += try standbyNotes()
         } else {
             let access = report.attempt { try AdoptedAccess(settings, terms) }
             access?.examine(into: &report)
@@ -92,7 +93,7 @@ public struct Adoption {
         }
     }
 
-    private func standbyNotes(_ server: FormerServer) throws -> [String] {
+    private func standbyNotes() throws -> [String] {
         var notes = [
             "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
                 + "and pg_ident.conf are not read",
@@ -102,11 +103,6 @@ public struct Adoption {
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
             notes.append(
                 "it has neither checksums nor wal_log_hints: if it has diverged, it is cloned, not rewound")
-        }
-        if server.session == nil, let role = old.operatorRole {
-            notes.append(
-                "until the role \(old.adminRole) has arrived from the primary, the agent logs in as the "
-                    + "superuser \(role) or \(OwnUser.name)")
         }
         return notes
     }

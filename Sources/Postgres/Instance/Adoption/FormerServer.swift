@@ -132,7 +132,8 @@ struct FormerServer {
         let address = ["*", "0.0.0.0"].contains(lines[5]) ? "127.0.0.1" : lines[5]
         let given = ChildProcess.ownEnvironment
         var users: [String] = []
-        for case let user? in [given["PGUSER"], old.operatorRole, OwnUser.name] where !users.contains(user) {
+        for user in [given["PGUSER"], old.operatorRole].compactMap(\.self) + StoredSuperusers.names(in: old)
+        where !users.contains(user) {
             users.append(user)
         }
         for host in [socket, address] where !host.isEmpty {
