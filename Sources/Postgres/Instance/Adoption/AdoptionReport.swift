@@ -43,7 +43,7 @@ public struct AdoptionReport: Encodable, Sendable {
         let rows =
             [["setting", "now", "afterwards"]]
             + differences.map { [$0.setting, $0.now, $0.afterwards].map { $0.isEmpty ? "''" : $0 } }
-        let widths = [0, 1].map { column in min(32, rows.map { $0[column].count }.max() ?? 0) }
+        let widths = [0, 1].map { column in min(48, rows.map { $0[column].count }.max() ?? 0) }
         let table = rows.map { row in
             zip(row, widths).map { $0 + String(repeating: " ", count: max(0, $1 - $0.count) + 2) }.joined()
                 + row[2]

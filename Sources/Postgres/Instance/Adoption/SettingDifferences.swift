@@ -158,6 +158,11 @@ struct SettingDifferences {
         if terms.proxyPort != 0 {
             notes[0] += ". Port \(terms.proxyPort) is the proxy, which leads to the primary from every node"
         }
+        if try !["*", instance.listenAddresses].contains(now("listen_addresses")) {
+            notes.append(
+                "clients may come from networks that could not reach Postgres before: only the access rules "
+                    + "and listen_address keep them out")
+        }
         if terms.proxySocketDirectory == nil {
             notes.append(
                 "the unix socket is in \(instance.socketDirectory); for one at the old place that "
