@@ -6,21 +6,30 @@ struct FormerManager {
     let old: PostgresInstance
     /// Who was connected when this value was made; nil if Postgres was stopped or refused the login.
     private let sessions: ManagerSessions?
+    private let loadsRepmgr: Bool
+    /// Those that have left traces in the directory.
+    private let managers: [Manager]
+    private let patroni: PatroniState?
 
     /// Make it while Postgres still runs, and keep it for `tidy`: only sessions tell the slot of a Patroni
     /// member from that of a user for certain.
-    init(old: PostgresInstance) {
+    ///
+    /// - Parameter assigned: what the old settings files say.
+    init(old: PostgresInstance, session: Session?, assigned: [String: String]) throws {
         self.old = old
-        sessions = ManagerSessions(old)
+        sessions = try session.map(ManagerSessions.init)
+        loadsRepmgr = ManagerSettings.loadsRepmgr(assigned)
+        patroni = try PatroniState(old)
+        let hasRepmgr =
+            try loadsRepmgr || assigned["primary_slot_name"]?.hasPrefix("repmgr_slot_") == true
+            || SlotFiles(instance: old).present().contains(where: Self.isRepmgrSlot)
+        managers = (patroni == nil ? [] : [.patroni]) + (hasRepmgr ? [.repmgr] : [])
     }
-
-    private var settings: ManagerSettings { ManagerSettings(old: old) }
 
     /// Changes nothing, and works whether Postgres runs or not.
     ///
     /// - Returns: why the directory can't be adopted now, each with its remedy.
     func obstacles() throws -> [String] {
-        let (patroni, managers) = (try PatroniState(old), try managers())
         let processes = try ManagerProcess.all(managing: old.dataDirectory, suspected: managers)
         if !processes.isEmpty { return processes.map(\.obstacle) }
         if let sessions, !sessions.managers.isEmpty {
@@ -41,38 +50,31 @@ struct FormerManager {
     /// Changes nothing, and works whether Postgres runs or not.
     ///
     /// - Returns: what `tidy` will do, and warnings, in sentences for the operator.
-    func leftovers() throws -> [String] { try sentences(verb: "will be") + warnings() }
+    func leftovers() throws -> [String] { managers.isEmpty ? [] : try plans() + warnings() }
 
-    /// Postgres is stopped, and its settings are in the data directory's postgresql.conf and auto.conf.
-    ///
-    /// - Returns: what was done, in sentences for the operator.
-    func tidy() throws -> [String] {
-        guard try !managers().isEmpty else { return [] }
-        let done = try sentences(verb: "are") + warnings()
+    /// Postgres is stopped, and all its settings are in the data directory's postgresql.conf and auto.conf.
+    func tidy() throws {
+        if managers.isEmpty { return }
         let slots = try slots()
         if isStandby {
             for name in slots.members + slots.copies { try FormerSlots(instance: old).remove(name) }
         } else {
             try FormerSlots(instance: old).mark(slots.members, certain: slots.certain)
         }
-        // The steps above are decided by what the next ones remove, so a second run finds what is left.
-        let files = try PatroniState(old)?.files ?? []
-        try settings.tidy()
-        for name in files { try Files.removeDurably(old.data(name)) }
-        return done
+        try ManagerSettings.tidy(old)
+    }
+
+    /// Moves Patroni's files to the originals of the adoption. That comes last: until the adoption is
+    /// complete, the old postgresql.conf may be read again, and it includes one of them.
+    static func setFilesAside(in old: PostgresInstance) throws {
+        let first = old.data(OriginalFiles.name)
+        guard Files.isDirectory(first), let patroni = try PatroniState(old) else { return }
+        let newest = (2...).lazy.map { "\(first).\($0)" }.prefix(while: Files.exists).reduce(first) { $1 }
+        for name in patroni.files { try Files.renameDurably(old.data(name), to: "\(newest)/\(name)") }
+        try Files.syncDirectory(old.dataDirectory)
     }
 
     private var isStandby: Bool { Files.exists(old.standbySignal) }
-
-    /// Those that have left traces in the directory.
-    private func managers() throws -> [Manager] {
-        let hasPatroni = try Files.exists(old.data(PatroniState.fileName)) || settings.isPatronis
-        let hasRepmgr =
-            try Files.exists(old.data("pg_stat/repmgrd_state.txt")) || sessions?.loadsRepmgr == true
-            || settings.loadsRepmgr || settings.usesRepmgrSlot
-            || SlotFiles(instance: old).present().contains { Self.isRepmgrSlot($0) }
-        return (hasPatroni ? [.patroni] : []) + (hasRepmgr ? [.repmgr] : [])
-    }
 
     // MARK: slots
 
@@ -92,7 +94,6 @@ struct FormerManager {
     }
 
     private func slots() throws -> Slots {
-        let patroni = try PatroniState(old)
         var found = Slots()
         for slot in try SlotFiles(instance: old).present().sorted(by: { $0.name < $1.name }) {
             let reader = sessions?.readers[slot.name].map(PatroniState.slotName)
@@ -115,39 +116,33 @@ struct FormerManager {
 
     // MARK: sentences
 
-    private func sentences(verb: String) throws -> [String] {
-        guard try !managers().isEmpty else { return [] }
+    private func plans() throws -> [String] {
         let slots = try slots()
         let (certain, others) = (
             slots.members.filter { isStandby || slots.certain.contains($0) },
             slots.members.filter { !isStandby && !slots.certain.contains($0) }
         )
-        let fate =
-            isStandby ? "\(verb) dropped" : "stay until those standbys are members, and are then dropped"
-        let loadsRepmgr = try settings.loadsRepmgr || sessions?.loadsRepmgr == true
+        let fate = isStandby ? "are dropped" : "stay until those standbys are members, and are then dropped"
         let lists: [(String, [String])] = [
             ("the slots of the former manager's standbys \(fate)", certain),
             ("slots that may be of Patroni's members stay until a member of that name has joined", others),
             (
-                "Patroni's copies of logical slots \(verb) dropped, and copied anew from the primary",
+                "Patroni's copies of logical slots are dropped, and copied anew from the primary",
                 slots.copies
             ),
             (
                 "Patroni's permanent slots stay; drop those that nothing reads, or they keep WAL",
                 slots.permanent
             ),
-            ("the former manager's settings \(verb) turned into comments", try settings.managersKeys()),
-            ("libraries \(verb) taken out of shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
-            ("Patroni's settings files \(verb) merged into postgresql.conf", try settings.mergedFiles),
-            ("Patroni's files \(verb) removed", try PatroniState(old)?.files ?? []),
+            ("taken out of shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
+            ("Patroni's files go to \(OriginalFiles.name)", patroni?.files ?? []),
         ]
         return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }
     }
 
     private func warnings() throws -> [String] {
-        let managers = try managers()
         var warnings: [String] = []
-        if managers.contains(.patroni), !isStandby, try PatroniState(old)?.isPaused != true {
+        if patroni?.isPaused == false, !isStandby {
             warnings.append(
                 "WARNING: Patroni was not paused. If it runs on another machine, it promotes a standby when "
                     + "this Postgres is stopped, or has done so. Before you start matriarchd, make sure that "

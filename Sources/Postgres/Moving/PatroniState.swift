@@ -8,7 +8,7 @@ struct PatroniState {
 
     let isPaused: Bool
     let permanentSlots: Set<String>
-    /// This file, last, and the copies that Patroni makes of the settings files.
+    /// The postgresql.conf that Patroni renamed, the copies that it makes of settings files, and this file last.
     let files: [String]
     private let usesSlots: Bool
     private let ignoredSlots: [Configuration.Pattern]
@@ -63,7 +63,8 @@ struct PatroniState {
         permanentSlots = Set((read.slots ?? [:]).keys)
         ignoredSlots = read.ignoredSlots ?? []
         let copies = ["postgresql.conf", "postgresql.base.conf", "pg_hba.conf", "pg_ident.conf"]
-        files = copies.map { $0 + ".backup" }.filter { Files.exists(old.data($0)) } + [Self.fileName]
+        let others = ["postgresql.base.conf"] + copies.map { $0 + ".backup" }
+        files = others.filter { Files.exists(old.data($0)) } + [Self.fileName]
     }
 
     /// Unless it is paused, Patroni drops every unused slot that is not a member's, permanent or ignored.

@@ -51,12 +51,11 @@ public struct Adoption {
         }
         _ = report.attempt { try checkState(isRunning: server.postmaster != nil) }
         if isPrepared { return }
-        let manager = FormerManager(old: old)
-        self.manager = manager
-        if let found = report.attempt(manager.obstacles) { report.obstacles += found }
-
         let settings = try AdoptedSettings(server, place)
         self.settings = settings
+        let manager = try FormerManager(old: old, session: server.session, assigned: settings.assigned)
+        self.manager = manager
+        if let found = report.attempt(manager.obstacles) { report.obstacles += found }
         if server.postmaster != nil { occupiedPort = try settings.number("port") }
         report.obstacles += try settings.obstacles()
         let differences = try SettingDifferences(settings, terms, isStandby: isStandby)
@@ -127,6 +126,7 @@ public struct Adoption {
             if server.postmaster != nil { try checkState(isRunning: false) }
             notes = try prepare(settings, needsRole: !isStandby && server.session == nil)
         }
+        try FormerManager.setFilesAside(in: old)
         if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption where it is"] }
         return notes + [
             "\(old.dataDirectory) is ready for adoption as \(try place.move(isStandby: isStandby))"
@@ -140,7 +140,7 @@ public struct Adoption {
         do {
             try settings.write()
             try access?.write()
-            notes += try manager?.tidy() ?? []
+            try manager?.tidy()
             if needsRole { notes += try roles.makeAlone() }
             try Files.replaceDurably(old.adoptedMarker, isStandby ? PostgresInstance.adoptedStandbyMark : [])
         } catch {
