@@ -79,8 +79,8 @@ private final class Move {
         var said = ""
         for line in try #require(blocks.dropFirst(block).first, "no block below '\(heading)'").lines {
             let words = line.replacing("/var/lib/postgresql/15/main", with: machine.dataDirectory)
-                .replacing("/etc/patroni/config.yml", with: "patroni.yml")
-                .replacing("/etc/repmgr.conf", with: "repmgr.conf")
+                .replacing("/etc/patroni/config.yml", with: machine.directory + "/patroni.yml")
+                .replacing("/etc/repmgr.conf", with: machine.directory + "/repmgr.conf")
                 .replacing("runuser -u postgres -- ", with: "").split(separator: " ").map(String.init)
             if line == "systemctl disable --now \(rival.agent)" {
                 try rival.stop(member)
@@ -161,10 +161,9 @@ private final class Move {
         let said = try type("3. Adopt the primary", on: primary)
         #expect(!said.contains("WARNING: Patroni") && !said.contains("can't be seen"), "\(said)")
         try herd.until(.primary(is: herd.nodes[primary].name), within: Arena.patience)
+        let streams = "select count(*) from pg_stat_replication where state = 'streaming'"
         try herd.until("the old standbys stream through the proxy", within: Arena.patience) {
-            try ask("select count(*) from pg_stat_replication where state = 'streaming'", on: primary) == [
-                "2"
-            ]
+            try ask(streams, on: primary) == ["2"]
         }
         #expect(try slots(primary) == slotsBefore)
         for (done, member) in standbys.enumerated() {

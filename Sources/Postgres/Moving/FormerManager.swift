@@ -81,8 +81,8 @@ struct FormerManager {
     private struct Slots {
         /// The physical slots of the manager's standbys.
         var members: [String] = []
-        /// Those of `members` that can't be a user's.
-        var certain: Set<String> = []
+        /// Those of `members` that can't be a user's, with the names of their standbys.
+        var certain: [String: String] = [:]
         /// On a standby, Patroni's copies of logical slots.
         var copies: [String] = []
         /// Patroni's permanent slots.
@@ -105,10 +105,10 @@ struct FormerManager {
                 }
             } else if Self.isRepmgrSlot(slot) {
                 found.members.append(slot.name)
-                found.certain.insert(slot.name)
+                found.certain[slot.name] = reader ?? slot.name
             } else if patroni?.mayBeOfMember(slot) == true, reader == nil || reader == slot.name {
                 found.members.append(slot.name)
-                if reader != nil { found.certain.insert(slot.name) }
+                found.certain[slot.name] = reader
             }
         }
         return found
@@ -119,8 +119,8 @@ struct FormerManager {
     private func plans() throws -> [String] {
         let slots = try slots()
         let (certain, others) = (
-            slots.members.filter { isStandby || slots.certain.contains($0) },
-            slots.members.filter { !isStandby && !slots.certain.contains($0) }
+            slots.members.filter { isStandby || slots.certain[$0] != nil },
+            slots.members.filter { !isStandby && slots.certain[$0] == nil }
         )
         let fate = isStandby ? "are dropped" : "stay until those standbys are members, and are then dropped"
         let lists: [(String, [String])] = [

@@ -15,10 +15,11 @@ struct FormerSlots {
 
     /// Postgres must be stopped.
     ///
-    /// - Parameter certain: the slots that can't be a user's. Their mark holds how many slots there were.
-    func mark(_ slots: [String], certain: Set<String>) throws {
-        for slot in slots where certain.contains(slot) || !Files.exists(markFile(slot)) {
-            let text = certain.contains(slot) ? "\(slots.count)\n" : ""
+    /// - Parameter certain: the slots that can't be a user's, each with its standby's name as it would be
+    ///   written in a slot's. Their mark holds how many slots there were, and that name.
+    func mark(_ slots: [String], certain: [String: String]) throws {
+        for slot in slots where certain[slot] != nil || !Files.exists(markFile(slot)) {
+            let text = certain[slot].map { "\(slots.count) \($0)\n" } ?? ""
             try Files.replaceDurably(markFile(slot), Array(text.utf8))
         }
     }
@@ -33,8 +34,8 @@ struct FormerSlots {
 
     /// Drops each marked slot that is unused and whose standby has become a member.
     ///
-    /// Patroni names a slot after its member. Where names do not tell, slots go when there are as many members
-    /// as standbys have stopped using theirs.
+    /// Where the standbys have other names as members, their slots go when there are as many members as unused
+    /// slots.
     func dropUnneeded(_ session: Session, _ goals: [SlotGoal], in context: OperationContext) throws {
         let marked = try Files.list(directory).filter { Files.exists(markFile($0)) }
         if marked.isEmpty { return }
@@ -52,9 +53,10 @@ struct FormerSlots {
             $0.reached != nil && ($0.streamsElsewhere || caughtUp.contains($0.slot))
         }
         for slot in marked.sorted() where !active.contains(slot) {
-            let total = Int(try Files.readText(markFile(slot)).filter(\.isNumber))
+            let words = try Files.readText(markFile(slot)).split(whereSeparator: \.isWhitespace)
+            let (total, name) = (words.first.flatMap { Int($0) }, words.last.map(String.init) ?? slot)
             let hasJoined =
-                members.contains { Self.isNamesake($0.slot, of: slot) }
+                members.contains { Self.isNamesake($0.slot, of: name) }
                 || total.map { members.count + active.intersection(marked).count >= $0 } == true
             guard hasJoined || (total != nil && lost.contains(slot)) else { continue }
             _ = try session.query("select pg_drop_replication_slot($1)", [slot], until: context.deadline)
@@ -64,8 +66,8 @@ struct FormerSlots {
     }
 
     /// A member's slot is called `matriarch_NAME_HASH`.
-    private static func isNamesake(_ member: String, of slot: String) -> Bool {
-        let start = "matriarch_\(slot)_"
+    private static func isNamesake(_ member: String, of standby: String) -> Bool {
+        let start = "matriarch_\(standby)_"
         return member.hasPrefix(start) && !member.dropFirst(start.count).contains("_")
     }
 }
