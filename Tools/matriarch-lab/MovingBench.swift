@@ -1,8 +1,8 @@
 import Glibc
 import Lab
 
-/// How long clients can't write while a primary goes from Patroni to Matriarch, beside a plain stop and start of
-/// the same Postgres.
+/// How long clients can't write while a primary goes from Patroni to Matriarch, beside a plain stop and start
+/// of the same Postgres.
 struct MovingBench {
     private static let patience: Duration = .seconds(120)
 
@@ -36,6 +36,8 @@ struct MovingBench {
         let load = try SteadyLoad(through: [node.entrance])
         defer { load.stop() }
         let restart = try gap(at: node) {
+            // `adopt --stop` begins with a checkpoint too.
+            try Session(node.entrance, within: Self.patience).run("checkpoint", within: Self.patience)
             try machine.run(machine.postgresBin + "/pg_ctl", "restart", "-D", "data", "-l", "postgres.log")
         }
         try patroni.untilWhole()

@@ -42,8 +42,9 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "Patroni is not paused, and would promote a standby on another machine: start Patroni here again, "
-                + "then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres yourself first"
+            "Patroni is not paused, and would promote a standby on another machine: start Patroni here "
+                + "again, then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres "
+                + "yourself first"
         ]
     }
 

@@ -8,8 +8,8 @@ struct ManagerProcess {
 
     private static let mostBytes = 1 << 20
 
-    /// - Parameter suspected: a process of these counts also when its data directory can't be found out, if it
-    ///   runs as the owner of this one and in no other container.
+    /// - Parameter suspected: a process of these counts also when its data directory can't be found out, if
+    ///   it runs as the owner of this one and in no other container.
     static func all(managing directory: String, suspected: [Manager]) throws -> [ManagerProcess] {
         let owner = try Files.owner(of: directory).uid
         let found = try Files.list("/proc").compactMap { Int32($0) }.sorted().compactMap(ManagerProcess.init)

@@ -8,7 +8,8 @@ struct PatroniState {
 
     let isPaused: Bool
     let permanentSlots: Set<String>
-    /// The postgresql.conf that Patroni renamed, the copies that it makes of settings files, and this file last.
+    /// The postgresql.conf that Patroni renamed, the copies that it makes of settings files, and this file
+    /// last.
     let files: [String]
     private let usesSlots: Bool
     private let ignoredSlots: [Configuration.Pattern]

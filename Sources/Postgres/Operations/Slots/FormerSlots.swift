@@ -4,7 +4,8 @@ internal import Supervision
 /// The slots that Patroni or repmgr kept for its standbys on an adopted primary. Each holds the WAL that its
 /// standby needs until that standby streams as a member.
 ///
-/// The mark is a file in the slot's own directory. Postgres removes it with the slot, and no base backup has it.
+/// The mark is a file in the slot's own directory. Postgres removes it with the slot, and no base backup has
+/// it.
 struct FormerSlots {
     let instance: PostgresInstance
 
@@ -34,8 +35,8 @@ struct FormerSlots {
 
     /// Drops each marked slot that is unused and whose standby has become a member.
     ///
-    /// Where the standbys have other names as members, their slots go when there are as many members as unused
-    /// slots.
+    /// Where the standbys have other names as members, their slots go when there are as many members as
+    /// unused slots.
     func dropUnneeded(_ session: Session, _ goals: [SlotGoal], in context: OperationContext) throws {
         let marked = try Files.list(directory).filter { Files.exists(markFile($0)) }
         if marked.isEmpty { return }

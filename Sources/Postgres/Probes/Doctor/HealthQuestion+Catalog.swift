@@ -184,9 +184,10 @@ extension HealthQuestion {
     private static let repmgr = HealthQuestion(
         subject: "extensions", severity: .note,
         statement: """
-            select 'database ' || current_database() || ' has the extension repmgr, which Matriarch does not use',
-                   'when all standbys are members, there: drop extension repmgr; and if only repmgr used them: '
-                       || 'drop database ' || quote_ident(current_database())
+            select 'database ' || current_database()
+                       || ' has the extension repmgr, which Matriarch does not use',
+                   'when all standbys are members, there: drop extension repmgr; '
+                       || 'and if only repmgr used them: drop database ' || quote_ident(current_database())
                        || case when extowner <> 10 then '; drop role ' || extowner::regrole else '' end
             from pg_extension where extname = 'repmgr' and \(onPrimary)
             """)
