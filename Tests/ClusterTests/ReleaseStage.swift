@@ -18,10 +18,13 @@ extension HerdNode {
     }
 
     /// Starts the plain Postgres by the command that `matriarch release` prints.
-    func startAsTold(_ told: String) throws {
+    ///
+    /// - Parameter hasHome: with a home directory that libpq may read, as under sudo.
+    func startAsTold(_ told: String, hasHome: Bool = false) throws {
         let line = try #require(told.split(separator: "\n").first { $0.contains("pg_ctl") }, "\(told)")
         let words = line.split(separator: " ")
-        let started = try script(words.drop { !$0.hasSuffix("pg_ctl") }.joined(separator: " "))
+        let command = words.drop { !$0.hasSuffix("pg_ctl") }.joined(separator: " ")
+        let started = try script((hasHome ? "HOME=\(directory) " : "") + command)
         let log = try script("tail -20 \(dataDirectory).log").output
         try #require(started.status == 0, "\(started.error)\(log)")
     }

@@ -51,7 +51,7 @@ extension RealPostgres {
             let primary = try herd.primary()
             let identity = try identities(herd, primary.entrance)
             let told = try herd.release(on: former)
-            for node in herd.nodes { try node.startAsTold(told[node.name] ?? "") }
+            for node in herd.nodes { try node.startAsTold(told[node.name] ?? "", hasHome: true) }
             try herd.expectPlainReplication(from: primary, to: herd.others(than: primary))
 
             let leader = try handOver(herd, primary, to: patroni)

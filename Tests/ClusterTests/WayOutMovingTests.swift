@@ -145,7 +145,8 @@ extension RealPostgres {
                 let control = "\(primary.postgresBin)/pg_ctl -D \(data) -l \(data).log"
                 let frozen = try primary.script(
                     "rmdir \(primary.stateDirectory)/released.new && touch \(data)/standby.signal && "
-                        + "\(control) -o '-k \(data) -p 5433' start && \(control) stop")
+                        + "\(control) -o '-k \(data) -p 5433 -c max_wal_senders=100' start && \(control) stop"
+                )
                 try #require(frozen.status == 0, "\(frozen.error)")
                 for node in [primary] + standbys { try node.startAsTold(try node.order("release").output) }
                 let streaming = "select count(*) from pg_stat_replication where sync_state = 'quorum'"
