@@ -31,6 +31,7 @@ import Testing
         "Sources/matriarchd/Commands/Doctor.swift": "how far two nodes' clocks are apart, for `doctor`",
         "Sources/matriarchd/Runtime/CertificateWatch.swift": "how long a certificate is good",
         "Sources/Postgres/TLS/TLSFiles.swift": "when the certificate of Postgres is renewed",
+        "Sources/Postgres/Moving/ReleasedTLS.swift": "the end of a certificate that is issued",
         "Sources/COpenSSL/COpenSSL.c": "whether a certificate is good",
         "Sources/matriarchd/Commands/ControlHandler.swift":
             "when a pause ends, in words; it ends by the boot clock",
