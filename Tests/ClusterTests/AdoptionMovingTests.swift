@@ -6,31 +6,36 @@ import Testing
 extension RealPostgres {
     @Suite("Data that is hard to adopt", .serialized, .requiresPostgres, .requiresHerd)
     struct AdoptionMovingTests {
-        @Test("Without the agent's role, an old timeline follows and a diverged one is rewound")
-        func pasts() throws {
+        enum Past: CaseIterable { case formerPrimary, promotedStandby }
+
+        @Test(
+            "Without the agent's role, a standby follows and a diverged one is rewound",
+            arguments: Past.allCases)
+        func pasts(_ past: Past) throws {
             let herd = try Herd.forAdoption(joiners: 2)
             defer { _ = try? herd.destroy() }
             var all = (herd.nodes + herd.spares).map { OldPostgres(on: $0) }
             for index in all.indices { all[index].superuser = "dba" }
             let (primary, behind, diverged) = (all[0], all[1], all[2])
-            try primary.create()
-            try primary.shell("echo 'wal_keep_size = 1GB' >> $PGDATA/postgresql.conf")
-            try primary.start()
-            try primary.sql("create table treasure as select 1 as number")
-            for standby in [behind, diverged] {
-                try standby.clone(primary)
+            let (first, promoted) = past == .formerPrimary ? (diverged, primary) : (primary, diverged)
+            try first.create()
+            try first.shell("echo 'wal_keep_size = 1GB' >> $PGDATA/postgresql.conf")
+            try first.start()
+            try first.sql("create table treasure as select 1 as number")
+            for standby in [behind, promoted] {
+                try standby.clone(first)
                 try standby.start()
             }
-            try diverged.shell("pg_ctl -w promote")
+            let inodes = try all.map { try $0.inode() }
+            #expect(try behind.adopt("--stop").status == 0)
+            try herd.until("the standby that is promoted is not behind the other") {
+                try promoted.sql("select pg_last_wal_replay_lsn()")
+                    == first.sql("select pg_current_wal_lsn()")
+            }
+            try promoted.shell("pg_ctl -w promote")
             try diverged.sql("insert into treasure values (100)")
             try diverged.stop()
             try diverged.shell("touch $PGDATA/standby.signal")
-            let inodes = try all.map { try $0.inode() }
-            #expect(try behind.adopt("--stop").status == 0)
-            try primary.stop()
-            try primary.shell("touch $PGDATA/standby.signal")
-            try primary.start()
-            try primary.shell("pg_ctl -w promote")
             try primary.sql("insert into treasure values (2)")
 
             try primary.handOver()
@@ -41,7 +46,7 @@ extension RealPostgres {
             for (old, inode) in zip(all, inodes) {
                 let session = try Session(old.node.database, within: Arena.patience)
                 #expect(try session.value("select sum(number) from treasure") == "3")
-                #expect(try old.inode(in: old.node.dataDirectory) == inode, "\(old.node.log())")
+                #expect(try old.inode(in: old.node.dataDirectory) == inode, "\(old.node.logTail(80))")
             }
             #expect(Files.exists(diverged.node.dataDirectory + ".diverged"))
         }
