@@ -180,9 +180,11 @@ struct Rewind {
         guard control.state == .inRecovery, control.minimumRecovery.timeline == plan.source.timeline else {
             throw PostgresError.refused(doing, "pg_rewind did not end on timeline \(plan.source.timeline)")
         }
+        // Timeline 1 has no history file. An adopted standby that was promoted is rewound to it.
+        let history = context.wal.history(plan.source.timeline)
         guard let label = try? Files.readText(context.instance.data("backup_label")),
             let match = label.firstMatch(of: #/START WAL LOCATION: ([0-9A-F]+\/[0-9A-F]+)/#),
-            let start = LSN(String(match.1)), let history = context.wal.history(plan.source.timeline)
+            let start = LSN(String(match.1)), history != nil || plan.source.timeline == 1
         else {
             throw PostgresError.refused(
                 doing, "pg_rewind left no start position in backup_label, or no timeline history file")
@@ -192,7 +194,8 @@ struct Rewind {
         let last = control.minimumRecovery.lsn.bytes / size
         for number in start.bytes / size...max(start.bytes / size, last) {
             try context.cancellation.check(doing)
-            let timeline = history.timeline(of: number, segmentBytes: size, newest: plan.source.timeline)
+            let timeline =
+                history?.timeline(of: number, segmentBytes: size, newest: plan.source.timeline) ?? 1
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
             if number >= begin.bytes / size {
                 // The source was writing this segment while pg_rewind copied it.
