@@ -17,8 +17,8 @@ RELEASE = "413b857"
 SEED = int(os.environ.get("SEED") or random.randrange(1_000, 1_000_000_000))
 OTHER_MAJORS = (14, 16, 17, 18)
 
-# A build that nobody debugs or edits is faster without debug information and the editor's index.
-LEAN = " --disable-index-store -debug-info-format none" if os.environ.get("CI") else ""
+# A build that nobody debugs is faster without debug information.
+LEAN = " -debug-info-format none" if os.environ.get("CI") else ""
 
 SETUP = [
     # An optimised build keeps one core busy; the build of the tests gets what is left.
