@@ -418,6 +418,7 @@ extension Stage {
         case "force-quorum":
             return .forceQuorum(
                 region: command["region"], missing: Words(command).names("without"), consent(command))
+        case "release": return .release(dryRun: command.has("dry-run"))
         case "call-off": return .callOff
         case "backup": return .backup(backupChange(command))
         case "configure": return .configure(try change(command))

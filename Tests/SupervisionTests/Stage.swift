@@ -26,7 +26,7 @@ import Testing
 ///   `founder b expect=3 [region=west] [tags=nofailover]`, `proposal b`, `grant b`, `told b` that there is a
 ///   cluster
 /// - `ask remove c`, `ask promote-voter c`, `ask demote-voter c`, `ask reinit c`, `ask restart c`,
-///   `ask pause [for=2s]`, `ask resume`, `ask force-failover [to=b] [dry-run]`,
+///   `ask pause [for=2s]`, `ask resume`, `ask release`, `ask force-failover [to=b] [dry-run]`,
 ///   `ask force-quorum [region=west] [without=b,c] [dry-run]`
 /// - `life b [nonce=7] began=40 reached=50` on all that b says from now on; `rolled-back b reached=100 [led]`
 /// - `reload [setting=…]` with settings as in `start`; `sample [failing]` for the health checks,

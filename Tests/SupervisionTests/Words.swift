@@ -144,6 +144,8 @@ struct Words {
                 switch part {
                 case "witness": member.kind = .witness
                 case "nofailover", "clonefrom", "nosync": member.tags.append(part)
+                case let word where word.hasPrefix("from"):
+                    member.tags.append("replicatefrom=\(word.dropFirst(4))")
                 case "leaving": member.isLeaving = true
                 case "novote": member.ballot = .never
                 case "copy": member.copiesAsked = 1
@@ -288,7 +290,8 @@ struct Words {
     func memberReport() throws -> MemberReport {
         let state = command["data"].flatMap { DataState(rawValue: $0) } ?? .valid
         var report = MemberReport(
-            dataState: state, state: .started, role: .replica, streaming: command.has("streaming"),
+            dataState: state, state: command.has("stopped") ? .stopped : .started, role: .replica,
+            streaming: command.has("streaming"),
             frozenTerm: 0, agentVersion: "1")
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]

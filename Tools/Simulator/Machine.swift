@@ -22,6 +22,8 @@ final class Machine {
     var isExcused = false
     /// It works with an older state file than it once had, and does not know it.
     var isRolledBack = false
+    /// What `matriarch adopt` has left for the bootstrap.
+    var adopted: PostgresModel.Directory?
     /// Its data was put back, and has not caught up with a primary since.
     var hasOlderData = false
     /// The content of its `cluster_secret_file`.
@@ -160,6 +162,17 @@ final class Machine {
             systemIdentifier: world.random.next() >> 1, log: world.wal.create(timeline: 1),
             files: WALFiles(from: world.archive.number(of: WriteAheadLog.firstLSN)), marker: nil,
             checkpointTimeline: 1)
+    }
+
+    static let adoptedSystem: UInt64 = 7
+
+    func adopt(_ log: Log, asStandby: Bool) {
+        var directory = PostgresModel.Directory(
+            systemIdentifier: Machine.adoptedSystem, log: log,
+            files: WALFiles(from: world.archive.number(of: WriteAheadLog.firstLSN)), marker: nil,
+            checkpointTimeline: world.wal.timeline(of: log))
+        (directory.isAdopted, directory.hasStandbySignal) = (true, asStandby)
+        if asStandby { postgres.directory = directory } else { adopted = directory }
     }
 
     /// Another machine takes this one's place under its name: empty disks, a new identity, the same address.

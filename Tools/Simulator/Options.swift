@@ -144,6 +144,7 @@ extension Options {
             options.deadMemberRemoval = .seconds([20, 60].randomElement(using: &random) ?? 60)
         }
         if random.chance(0.3) { options.tags["b"] = ["clonefrom"] }
+        if seed % 7 == 3 { options.tags["c"] = ["replicatefrom=b"] }
         options.drawWeather(&random)
         options.drawPostgres(&random)
         options.drawFaults(&random)

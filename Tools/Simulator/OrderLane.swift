@@ -131,6 +131,11 @@ final class OrderLane {
             if let there = postgres.directory, there.marker == nil {
                 return done(.failed("there is a database already"))
             }
+            if let adopted = machine.adopted {
+                postgres.directory = adopted
+                postgres.directory?.marker = attempt
+                return done(.done)
+            }
             let log = world.wal.create(timeline: 1)
             postgres.directory = PostgresModel.Directory(
                 systemIdentifier: world.random.next() >> 1, log: log,
@@ -152,6 +157,7 @@ final class OrderLane {
             if configuration.isKnownStandby, postgres.directory?.hasStandbySignal != true {
                 return done(.impossible("standby.signal is gone"))
             }
+            postgres.directory?.isAdopted = false
             postgres.start(asPrimary: false, configuration)
             after(time(10, upTo: 40)) { done(.done) }
         }
@@ -164,6 +170,7 @@ final class OrderLane {
             if postgres.isAlive {
                 return postgres.isWritable ? done(.done) : done(.failed("Postgres runs as standby"))
             }
+            postgres.directory?.isAdopted = false
             postgres.start(asPrimary: true, configuration)
             waitUp(OrderLane.startTimeout, until: { [self] in postgres.isWritable }) { reached in
                 done(reached ? .done : .failed("Postgres did not come up"))

@@ -18,6 +18,8 @@ final class PostgresModel {
         var hasStandbySignal = false
         /// Every server that is started on it ends before it takes anybody in.
         var isDamaged = false
+        /// Another manager ran it last.
+        var isAdopted = false
     }
 
     enum Phase { case recovering, standby, promoting, primary, stopping }
@@ -320,6 +322,7 @@ final class PostgresModel {
             let start = world.wal.branches[directory.log.branch].start
             report.position = isKnown ? position : Position(timeline: position.timeline, lsn: start)
             report.settled = isKnown ? position : nil
+            if directory.isAdopted { report.adoptedHistory = world.wal.forks(leadingTo: directory.log) }
             return report
         }
         if postmaster.isPaused { return report }

@@ -103,6 +103,14 @@ struct WriteAheadLog {
         return chain
     }
 
+    /// What the history file of the log's timeline says.
+    func forks(leadingTo log: Log) -> [TimelineFork] {
+        let chain = history(of: log)
+        return zip(chain, chain.dropFirst()).reversed().map { child, parent in
+            TimelineFork(parent: timeline(of: parent), child: timeline(of: child), lsn: parent.end)
+        }
+    }
+
     /// Whether `log` holds, byte for byte, everything that `part` holds.
     func contains(_ part: Log, in log: Log) -> Bool {
         var step = log

@@ -18,6 +18,7 @@ struct OrderChecker: Checker {
             guard let document = node.committed, document.hasOpenPrimary,
                 document.primary?.member == upstream.member
                     || isRelay(upstream.member, for: machine, document)
+                    || document.member(machine.id)?.tags.contains("replicatefrom=\(upstream.member)") == true
             else { return "\(machine.id) follows \(upstream.member), which no committed document names" }
             return nil
         case .promote(let plan): return promote(plan, node, machine)
