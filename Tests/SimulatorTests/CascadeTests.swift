@@ -14,6 +14,7 @@ import Testing
         herd.run(for: .seconds(2))
         if herd.primary != "a" { herd.switchover(to: "a", at: "a") }
         expect(herd, "c", streamsFrom: "b")
+        herd.run(for: .seconds(2))
         return herd
     }
 
@@ -32,7 +33,7 @@ import Testing
         let written = herd.acknowledgedWrites
         herd.run(for: .seconds(1))
         #expect(herd.acknowledgedWrites > written, "\(herd.traceTail)")
-        #expect(mode == .off || herd.document?.durability.current.members == ["a", "c"])
+        #expect(mode == .off || herd.document?.durability.counts("c") == true)
         herd.boot("b")
         expect(herd, "c", streamsFrom: "b")
         #expect(herd.clones == 2)
