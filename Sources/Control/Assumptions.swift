@@ -39,10 +39,11 @@ extension Invocation {
         if let name = assumptions.cluster, name != status.cluster {
             throw usage("'\(name)' is not the name of this cluster, which is \(status.cluster)")
         }
-        if assumptions.member == status.cluster
-            || namesAsMember(status.cluster) && !(members + [status.node]).contains(status.cluster)
-        {
-            throw usage("\(status.cluster) is the cluster; \(Assumptions.oneMember(typedName))")
+        let notOne = "\(status.cluster) is the cluster; \(Assumptions.oneMember(typedName))"
+        if assumptions.member == status.cluster { throw usage(notOne) }
+        // This is one of our own command lines, and is refused as for any name that is no member's.
+        if namesAsMember(status.cluster), !(members + [status.node]).contains(status.cluster) {
+            throw SettingsRefusal(description: notOne)
         }
         if let name = assumptions.primary, let primary = status.primary, name != primary {
             throw SettingsRefusal(

@@ -130,9 +130,10 @@ struct CommandTableTests {
         #expect(
             open == [
                 "status", "explain", "member list", "config show", "access show", "access check",
-                "certificate authority", "backup list", "url", "events", "doctor",
+                "certificate authority", "backup list", "import patroni", "import repmgr", "url", "events",
+                "doctor",
             ])
-        #expect(CommandTable.all.allSatisfy { !$0.isReadOnly || $0.place == .agent })
+        #expect(CommandTable.all.allSatisfy { !$0.isReadOnly || $0.place != .leader })
     }
 }
 

@@ -98,7 +98,7 @@ import Testing
     @Test(arguments: [
         ("list other", "main", "is not the name of this cluster", ExitCode.usage),
         ("restart pg1 pg2", "main", "is not the name of this cluster", .usage),
-        ("restart main", "main", "restart --rolling", .usage),
+        ("restart main", "main", "restart --rolling", .refused),
         ("restart pg2 --force", "pg2", "is the cluster", .usage),
         ("reinit main --force", "main", "name one member", .usage),
         ("switchover other --candidate pg2", "main", "is neither", .usage),

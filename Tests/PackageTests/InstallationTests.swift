@@ -348,7 +348,7 @@ struct InstallationTests {
         try herd.waitUntilWhole(2)
     }
 
-    @Test("Debian's own cluster is left alone until somebody types the page on taking it over")
+    @Test("Debian's own cluster is left alone until somebody takes it over, and can be released again")
     func adoption() throws {
         let machine = try #require(
             try herd().machines.first { try $0.attempt("test -e /etc/matriarch").status != 0 })
@@ -372,9 +372,30 @@ struct InstallationTests {
         }
         let password = "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password)"
         let question = "psql -h localhost -p 5432 -U postgres -Atc 'select number from treasure'"
-        waitUntil("it is served through our port", within: .seconds(60), every: .milliseconds(300)) {
-            (try? machine.attempt("\(password) \(question)").output) == "42\n"
+        func waitUntilServed(_ how: String) {
+            waitUntil("it is served \(how)", within: .seconds(60), every: .milliseconds(300)) {
+                (try? machine.attempt("\(password) \(question)").output) == "42\n"
+            }
         }
+        waitUntilServed("through our port")
+
+        try machine.type("matriarch release --yes")
+        waitUntil("our processes are gone", within: .seconds(30), every: .milliseconds(300)) {
+            (try? machine.attempt("pgrep -u postgres").output) == ""
+        }
+        #expect(try machine.attempt("systemctl --failed --no-legend 'matriarch*'").output == "")
+        let data = "/var/lib/matriarch/postgres"
+        try machine.type(
+            "cd / && runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D \(data) -l \(data).log start"
+        )
+        waitUntilServed("by a plain Postgres")
+        let postmaster = try machine.type("head -1 \(data)/postmaster.pid")
+        #expect(try machine.attempt("systemctl start matriarchd").status != 0)
+        #expect(try machine.type("head -1 \(data)/postmaster.pid") == postmaster)
+
+        try machine.type("matriarch adopt --stop \(data) && systemctl start matriarchd")
+        waitUntilServed("through our port again")
+        try machine.type("matriarch status --check")
         try ThreeMachines.clear()
     }
 }

@@ -88,4 +88,14 @@ import Testing
         _ = node.peers.heard(beacon, at: node.now)
         #expect(node.isNextToClone == isNext)
     }
+
+    @Test func aCloneThatWaitsForItsMachineDoesNotKeepItsTurn() throws {
+        var node = primary(with: [])
+        _ = node.jobs.start(.clone(try #require(node.clonePlan)), at: .zero)
+        let job = try #require(node.jobs.foreground?.id)
+        _ = node.jobs.progressed(job, ClonePlan.waiting + "the locale de_DE", at: .zero)
+        #expect(node.ownReport().copying == nil)
+        _ = node.jobs.progressed(job, "12 of 40 MB", at: .zero)
+        #expect(node.ownReport().copying == true)
+    }
 }

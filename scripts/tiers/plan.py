@@ -28,6 +28,9 @@ SETUP = [
     Stage(
         "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
     ),
+    Stage(
+        "rivals", "scripts/dependencies rivals", after=("tools",), share=1, optional=True
+    ),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -72,6 +75,7 @@ BACKUP_FAULTS = (
     "/RestoreTests/alone",
 )
 BACKUPS = ("^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",)
+MOVING = ("MovingTests/",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
 CROWD = ("/CrowdTests/",)
@@ -125,7 +129,7 @@ WITHOUT_CLUSTER = [
     Stage(
         "targets",
         tests=WAITING,
-        without=FIGURES + NOT_AS_ROOT + SLOW_ON_POSTGRES,
+        without=FIGURES + NOT_AS_ROOT + SLOW_ON_POSTGRES + MOVING,
         after=TESTS_BUILT,
         share=1,
     ),
@@ -193,6 +197,7 @@ clusters = Stage(
         *EACH_MISCHIEF,
         *CROWD,
         *BACKUP_FAULTS,
+        *MOVING,
     ),
     after=ALL_BUILT,
 )
@@ -244,6 +249,7 @@ LONG = {
         Stage("archive library", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
         on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
     ],
+    "moving": [Stage("moving", tests=MOVING, after=(*ALL_BUILT, "rivals"), share=3)],
     "14": whole_major(14),
     "16": [on_major(16, story)],
     "17": [on_major(17, failover_slots), on_major(17, story)],

@@ -37,7 +37,11 @@ extension Node {
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
-        if case .clone? = jobs.foreground?.order { report.copying = true }
+        if let job = jobs.foreground, job.order.kind == .clone,
+            job.progress?.hasPrefix(ClonePlan.waiting) != true
+        {
+            report.copying = true
+        }
         if isWALRemoved { report.asksToCopy = true }
         if postgres.state == .standby, postgres.report?.unpromotable != nil { report.isReplayHeld = true }
         if let wanted = settings.wantedRegion, let document, wanted != document.primaryRegion {

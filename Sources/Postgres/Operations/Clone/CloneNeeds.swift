@@ -34,7 +34,7 @@ struct CloneNeeds {
                 if context.verified.isNews("clone", text), let text { context.note(text) }
                 return
             }
-            let text = "waiting until this machine has \(list(vital))"
+            let text = ClonePlan.waiting + list(vital)
             if text != told { context.tell(.progress(text)) }
             if context.verified.isNews("clone", text) { context.note("nothing is copied yet: \(text)") }
             told = text
