@@ -37,6 +37,8 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "backup-progress", type: BackupProgress.self),
         Format(name: "restore-mark", type: RestoreMark.self),
         Format(name: "verify-news", type: VerifyNews.self),
+        // A later release finishes what a crash has interrupted.
+        Format(name: "release-mark", type: ReleaseMark.self),
     ]
 
     var file: String { name + ".jsonl" }

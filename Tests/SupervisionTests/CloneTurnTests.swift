@@ -91,7 +91,13 @@ import Testing
 
     @Test func aCloneThatWaitsForItsMachineDoesNotKeepItsTurn() throws {
         var node = primary(with: [])
-        _ = node.jobs.start(.clone(try #require(node.clonePlan)), at: .zero)
+        let document = try #require(node.document)
+        let (me, source) = (document.members[0], document.members[1])
+        let plan = ClonePlan(
+            member: me.id, source: document.upstream(for: me, named: "a", from: source, on: 1),
+            systemIdentifier: 7,
+            configuration: try #require(node.view.asStandby))
+        _ = node.jobs.start(.clone(plan), at: .zero)
         let job = try #require(node.jobs.foreground?.id)
         _ = node.jobs.progressed(job, ClonePlan.waiting + "the locale de_DE", at: .zero)
         #expect(node.ownReport().copying == nil)

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Makes a member's data directory plain (docs/internals/data-directory.md: Release).
+/// Makes a member's data directory plain (docs/internals/moving.md: Release).
 ///
 /// All new files are written aside before the first old one changes, so a run after a crash at any step has
 /// the same result.

@@ -114,7 +114,8 @@ extension Node {
         }
         if let other = document.scheduled.first(where: command.competes) {
             return .refused(
-                "a \(other.text) is scheduled already: cancel it with `matriarch \(other.kind.rawValue) --abort`"
+                "a \(other.text) is scheduled already: cancel it with "
+                    + "`matriarch \(other.kind.rawValue) --abort`"
             )
         }
         return olderAgentObjection(document)
