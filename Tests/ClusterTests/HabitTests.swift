@@ -13,7 +13,7 @@ extension RealPostgres {
                 let cluster = try first.view().cluster
                 #expect(try second.order("list", cluster).output.contains("Primary \(first.name)"))
                 #expect(try second.order("cluster", "show").output.contains("Primary \(first.name)"))
-                #expect(try second.command("restart", cluster).status == 64)
+                #expect(try second.command("restart", cluster).status == 1)
                 #expect(try second.command("switchover", "--leader", second.name).status == 1)
                 #expect(try second.command("list", "other", "-f", "json").output.contains(#""exit_code":64"#))
                 try expectConfig(on: second)

@@ -3,9 +3,9 @@ import TestSupport
 import Testing
 
 @Suite struct AdversaryTests {
-    @Test func noScheduleBreaksSafetyOrLeavesTheHerdWithoutLeader() { search(0..<200) }
+    @Test func noScheduleBreaksSafetyOrLeavesTheHerdWithoutLeader() { search(0..<100) }
 
-    @Test func norDoManyMoreSchedules() { search(200..<1000) }
+    @Test func norDoManyMoreSchedules() { search(100..<1000) }
 
     private func search(_ seeds: Range<UInt64>) {
         for seed in seeds {

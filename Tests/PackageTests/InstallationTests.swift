@@ -65,7 +65,7 @@ struct InstallationTests {
             "OOMScoreAdjust=-900", "LimitRTPRIO=10",
         ],
         "matriarch-guard": [
-            "StartLimitIntervalUSec=0", "RestartPreventExitStatus=64", "OOMPolicy=continue",
+            "StartLimitIntervalUSec=0", "RestartPreventExitStatus=64 69", "OOMPolicy=continue",
             "OOMScoreAdjust=-1000", "LimitRTPRIO=20", "LimitMEMLOCK=67108864", "TasksMax=infinity",
         ],
         "matriarch-proxy": [

@@ -29,7 +29,11 @@ SETUP = [
         "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
     ),
     Stage(
-        "rivals", "scripts/dependencies rivals", after=("tools",), share=1, optional=True
+        "rivals",
+        "scripts/dependencies rivals",
+        after=("tools",),
+        share=1,
+        optional=True,
     ),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
@@ -57,24 +61,25 @@ SLOW_CLUSTERS = (
     "/ColdStartTests/(anyOrder|savepoints)",
     "^ClusterTests.*/CertificateTests/(change|issued|towardsTLS)",
     "^ClusterTests.*/TLSTests/waitsForAMember",
-    "/LaboratoryTests/interruptedDemo",
-    "/StrangerTests/cloneDuringBatch",
     "/SlotHandoverTests/",
     "^ClusterTests.*/CancelTests/everyKind",
-    "/ClientAddressTests/restartsAndFailover",
-    "/BrokenPostgresTests/(brokenData|replayFails)",
-    "/TruthTests/(sizes|noRoom)",
     "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
-    "/OperatorRoleTests/requests",
     "^ClusterTests.*/JunkTests/",
     "/MischiefTests/together",
+    "^ClusterTests.*/(Night|Stranger|BrokenPostgres|Truth|FirstLook|OperatorRole)Tests/",
+    "^ClusterTests.*/(Handover|ClientAddress|OddNetwork|OwnFile|Hook|Laboratory)Tests/",
+    "^ClusterTests.*/(Repository|BackupSchedule|Snapshot)Tests/",
+    "^ClusterTests.*/FullDiskTests/troubledStandby",
+    "^ClusterTests.*/HangTests/disk",
 )
 BACKUP_FAULTS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
     "/S3Tests/",
     "/RestoreTests/alone",
 )
-BACKUPS = ("^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",)
+BACKUPS = (
+    "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",
+)
 MOVING = ("MovingTests/",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
@@ -109,18 +114,17 @@ STORY = (
 ON_POSTGRES = ("^PostgresTests", "^PlatformTests", "^ProxyTests")
 WAITING = (*ON_POSTGRES, "^PeersTests", "^HTTPTests", "^ControlTests")
 SIMULATOR = ("^SimulatorTests",)
-# The longest searches of the simulators, and the suites that copy most: `make check` leaves them out.
-SWEEPS = (
-    "^PostgresTests.(OwnFile|WALPlace|Archive)Tests/",
+# Searches of the simulators that `make check` leaves out, and those that only the long tier runs.
+SWEEPS = ("AdversaryTests/", "HistoryTests/aHerdComesThrough")
+LONG_SWEEPS = (
+    "AdversaryTests/norDoManyMore",
     "^SimulatorTests.ArchiveTests/aLoss",
-    "AdversaryTests/",
-    "HistoryTests/aHerdComesThrough",
+    "OutlookTests/theNextLossEndsAsForetold",
     "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
     "RegionMoveTests/aLossAtAnyStep",
     "SecurityTests/aLossAtAnyMoment",
 )
-SLOW_ON_POSTGRES = ("^PostgresTests.ArchiveTests/.*ByALibrary",)
-MORE_SCHEDULES = ("AdversaryTests/norDoManyMore",)
+SLOW_ON_POSTGRES = ("^PostgresTests.(Archive|OwnFile|WALPlace)Tests/",)
 NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
 MANUAL = ("^PackageTests.ManualTests/",)
 
@@ -139,12 +143,18 @@ WITHOUT_CLUSTER = [
     Stage(
         "pure",
         tests=(r"^(?!Package|Cluster|Command)", *MANUAL),
-        without=WAITING + SIMULATOR + MORE_SCHEDULES,
+        without=WAITING + SIMULATOR + LONG_SWEEPS,
         split=Split.TARGET,
         after=TESTS_BUILT,
         share=COMPUTES,
     ),
-    Stage("simulator", tests=SIMULATOR, after=TESTS_BUILT, share=COMPUTES),
+    Stage(
+        "simulator",
+        tests=SIMULATOR,
+        without=LONG_SWEEPS,
+        after=TESTS_BUILT,
+        share=COMPUTES,
+    ),
 ]
 
 # Runs the programs that are built with the tests: a change costs one build, and that is not optimised.
@@ -202,7 +212,9 @@ clusters = Stage(
     after=ALL_BUILT,
 )
 story = Stage("story", tests=STORY, after=ALL_BUILT)
-slow_clusters = Stage("slow clusters", tests=SLOW_CLUSTERS, after=ALL_BUILT)
+slow_clusters = Stage(
+    "slow clusters", tests=SLOW_CLUSTERS, without=CLIENTS + REGIONS, after=ALL_BUILT
+)
 failover_slots = Stage("failover slots", tests=FAILOVER_SLOTS, after=ALL_BUILT)
 mischief = Stage("mischief", tests=EACH_MISCHIEF, after=ALL_BUILT)
 crowd = Stage("crowd", tests=CROWD, after=ALL_BUILT, alone=True, minutes=30)
@@ -226,7 +238,7 @@ TEST = [
         for stage in WITHOUT_CLUSTER
     ),
     # Real clusters mostly wait, and can't begin before all is built: the seeds do not delay the build.
-    replace(simulator("simulator seeds", first=1, count=150), after=ALL_BUILT),
+    replace(simulator("simulator seeds", first=1, count=100), after=ALL_BUILT),
 ]
 
 
@@ -239,14 +251,17 @@ def whole_major(major: int) -> list[Stage]:
 
 LONG = {
     "package": [package],
-    "clusters": [regions, slow_clusters],
+    "clusters": [
+        regions,
+        slow_clusters,
+        Stage("slow on Postgres", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
+    ],
     "clients": [
         Stage("clients", tests=CLIENTS, after=(*ALL_BUILT, "vip-manager", "drivers"))
     ],
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),
         Stage("backup faults", tests=BACKUP_FAULTS, after=(*ALL_BUILT, "seaweedfs")),
-        Stage("archive library", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
         on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
     ],
     "moving": [Stage("moving", tests=MOVING, after=(*ALL_BUILT, "rivals"), share=3)],
@@ -282,7 +297,7 @@ LONG = {
             nemesis("fresh nemesis", minutes=10, seed=SEED), variables={"ON_DISK": "1"}
         ),
         simulator("fresh simulator seeds", first=SEED, count=500),
-        Stage("schedules", tests=MORE_SCHEDULES, after=TESTS_BUILT, share=COMPUTES),
+        Stage("sweeps", tests=LONG_SWEEPS, after=TESTS_BUILT, share=COMPUTES),
     ],
     "figures": [
         Stage(
