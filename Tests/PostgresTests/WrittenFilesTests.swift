@@ -40,7 +40,7 @@ import Testing
     }
 
     @Test func argumentsOfThePostmaster() throws {
-        let text = ManagedSettings(instance: postgres).arguments.joined(separator: " ").replacing(
+        let text = try ManagedSettings(instance: postgres).arguments.joined(separator: " ").replacing(
             " -c", with: "\n-c")
         try expectSnapshot(portable(text + "\n"), at: "Snapshots/postmaster-arguments.txt")
     }

@@ -68,7 +68,7 @@ struct TrialServer {
 
     /// The value that the member's configuration files give a setting.
     func setting(_ name: String) throws -> String {
-        let arguments = ["-D", instance.dataDirectory] + ManagedSettings(instance: instance).arguments
+        let arguments = try ["-D", instance.dataDirectory] + ManagedSettings(instance: instance).arguments
         return try instance.run("postgres", arguments + ["-C", name], limit: 3).filter { !$0.isNewline }
     }
 

@@ -10,8 +10,9 @@ struct KeptSettings {
     init() {}
 
     /// Data that was not adopted has no such file.
-    init(of instance: PostgresInstance) {
-        values = (try? SettingLine.all(in: instance.data(Self.fileName)))?.values ?? [:]
+    init(of instance: PostgresInstance) throws(SystemError) {
+        let path = instance.data(Self.fileName)
+        if Files.exists(path) { values = try SettingLine.all(in: path).values }
     }
 
     func number(_ name: String) -> Int? { values[name].flatMap { Int($0) } }

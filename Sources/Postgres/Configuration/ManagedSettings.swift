@@ -36,7 +36,11 @@ struct ManagedSettings {
     }
 
     /// What a restart is needed for, and what no file may override: arguments of the postmaster.
-    var arguments: [String] { Self.asArguments(withKept(Self.fixed.map { ($0.key, $0.value(instance)) })) }
+    var arguments: [String] {
+        get throws(SystemError) {
+            Self.asArguments(try withKept(Self.fixed.map { ($0.key, $0.value(instance)) }))
+        }
+    }
 
     /// The managed settings that adopted data may bring values for.
     private static let keepable: Set = [
@@ -44,8 +48,8 @@ struct ManagedSettings {
         "tcp_keepalives_count", "tcp_keepalives_idle", "tcp_keepalives_interval", "wal_keep_size",
     ]
 
-    private func withKept(_ settings: [(String, String)]) -> [(String, String)] {
-        let kept = KeptSettings(of: instance).values.filter { Self.keepable.contains($0.key) }
+    private func withKept(_ settings: [(String, String)]) throws(SystemError) -> [(String, String)] {
+        let kept = try KeptSettings(of: instance).values.filter { Self.keepable.contains($0.key) }
         return settings.map { ($0.0, kept[$0.0] ?? $0.1) }
     }
 
@@ -135,7 +139,7 @@ struct ManagedSettings {
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
-        return commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) })
+        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) })
     }
 
     private func terms(syncStandbys: String, lease: Duration) throws -> Terms {

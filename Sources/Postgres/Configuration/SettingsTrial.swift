@@ -62,10 +62,9 @@ extension PostgresInstance {
         // validate such a value anyway: it is free text, or its extension is not loaded.
         let given = ManagedSettings.asArguments(
             settings.map { ($0.name, SecretSettings.contains($0.name) ? "" : $0.value) })
-        let arguments =
-            ["-D", dataDirectory] + ManagedSettings(instance: self).arguments + given + [
-                "-C", "data_directory",
-            ]
+        let managed: [String]
+        do { managed = try ManagedSettings(instance: self).arguments } catch { return error.description }
+        let arguments = ["-D", dataDirectory] + managed + given + ["-C", "data_directory"]
         do { _ = try run("postgres", arguments, limit: 10) } catch { return Self.complaint(in: "\(error)") }
         return nil
     }

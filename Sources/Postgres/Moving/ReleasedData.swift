@@ -37,7 +37,7 @@ public struct ReleasedData {
     ///
     /// - Returns: what the operator must know.
     public func run(keepingIn kept: String) throws -> [String] {
-        if let notes = instance.releaseNotes, Files.exists(kept) { return notes }
+        if instance.hasReleaseNote, Files.exists(kept) { return try instance.releaseNotes() }
         if let running = Postmaster.find(instance) {
             throw PostgresError.refused(
                 "releasing \(instance.dataDirectory)",
@@ -54,7 +54,7 @@ public struct ReleasedData {
         if member.staysPrimary { try Files.removeDurably(instance.standbySignal) }
         try Files.renameDurably("\(staged)/\(Self.noteName)", to: instance.data(Self.noteName))
         try PostgresFiles.removeIfEmpty(staged)
-        return instance.releaseNotes ?? []
+        return try instance.releaseNotes()
     }
 
     /// Copies the previous files to `kept`, and writes the new ones into a directory there.
@@ -120,9 +120,14 @@ public struct ReleasedData {
 }
 
 extension PostgresInstance {
-    /// Nil unless a release has made the data directory plain.
-    public var releaseNotes: [String]? {
-        (try? Files.readText(ReleasedData.note(in: dataDirectory)))?.split(separator: "\n").map(String.init)
+    /// Whether a release has made the data directory plain.
+    public var hasReleaseNote: Bool { Files.exists(ReleasedData.note(in: dataDirectory)) }
+
+    /// What the operator must know after a release; empty before one.
+    public func releaseNotes() throws -> [String] {
+        guard hasReleaseNote else { return [] }
+        return try Files.readText(ReleasedData.note(in: dataDirectory)).split(separator: "\n").map(
+            String.init)
     }
 
     /// Whether `adopt` has prepared data that no agent has started yet.

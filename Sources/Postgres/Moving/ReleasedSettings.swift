@@ -49,7 +49,7 @@ struct ReleasedSettings {
             $0.key != "synchronous_commit" || !names.isEmpty
         }
         if member.staysPrimary { all += try entries(in: SettingOverrides.fileName) }
-        for argument in ManagedSettings(instance: instance).arguments {
+        for argument in try ManagedSettings(instance: instance).arguments {
             guard let equals = argument.firstIndex(of: "=") else { continue }
             all.append((String(argument[..<equals]), String(argument[equals...].dropFirst())))
         }

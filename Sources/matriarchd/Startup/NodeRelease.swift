@@ -46,7 +46,7 @@ struct NodeRelease {
     /// - Returns: what the operator must know, and what to type.
     func finish() throws -> [String] {
         guard var mark = try ReleaseMark.read(configuration) else {
-            return ["\(configuration.nodeName) is released"] + (instance.releaseNotes ?? [])
+            return try ["\(configuration.nodeName) is released"] + instance.releaseNotes()
         }
         if let document = mark.document {
             try endSidecars()

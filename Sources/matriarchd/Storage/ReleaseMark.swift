@@ -46,6 +46,6 @@ extension Configuration {
     var isReleased: Bool {
         let isMarked = Files.exists(ReleaseMark.path(self))
         guard stateSlots.isEmpty else { return isMarked }
-        return !postgresInstance.hasAdoptedData && (isMarked || postgresInstance.releaseNotes != nil)
+        return !postgresInstance.hasAdoptedData && (isMarked || postgresInstance.hasReleaseNote)
     }
 }

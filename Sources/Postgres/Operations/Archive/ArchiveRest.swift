@@ -41,7 +41,8 @@ struct ArchiveRest {
 
     /// Reads a setting from the files, because a standby may refuse sessions for long.
     private func setting(_ name: String) throws -> String {
-        let arguments = ["-D", context.instance.dataDirectory] + context.settings.arguments + ["-C", name]
+        let arguments =
+            try ["-D", context.instance.dataDirectory] + context.settings.arguments + ["-C", name]
         let value = try context.instance.run("postgres", arguments, limit: 10)
         return String(value.hasSuffix("\n") ? value.dropLast() : value[...])
     }

@@ -55,8 +55,8 @@ struct Launcher {
         let startSettings = StartSettings(context: context)
         let sizes = try startSettings.startSizes(standbyAfter: control)
         let arguments =
-            context.settings.arguments
-            + ManagedSettings.asArguments(sizes + (try startSettings.walLevel()))
+            try context.settings.arguments
+            + ManagedSettings.asArguments(sizes + startSettings.walLevel())
         let isCrashing = context.verified.noteStart(after: try context.guardEndpoint.state().exit)
         if isCrashing, control != nil,
             let message = try TrialStart(context: context).trialStart(arguments, standby: true)

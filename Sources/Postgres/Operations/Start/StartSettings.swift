@@ -33,7 +33,7 @@ struct StartSettings {
         let isAmple =
             Files.exists(instance.bootstrapMarker)
             || control.required["max_wal_senders"] ?? 0 >= ManagedSettings.walSenders
-        let kept = KeptSettings(of: instance)
+        let kept = try KeptSettings(of: instance)
         return [
             "max_wal_senders": kept.number("max_wal_senders")
                 ?? (isAmple ? ManagedSettings.walSenders : ManagedSettings.fewWALSenders),
@@ -57,7 +57,7 @@ struct StartSettings {
 
     /// The value that Postgres would start with now.
     func settingAtStart(_ name: String) throws -> String {
-        let arguments = ["-D", instance.dataDirectory] + context.settings.arguments + ["-C", name]
+        let arguments = try ["-D", instance.dataDirectory] + context.settings.arguments + ["-C", name]
         return try instance.run("postgres", arguments, limit: 10).filter { !$0.isWhitespace }
     }
 
