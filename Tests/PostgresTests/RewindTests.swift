@@ -43,6 +43,33 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func onlyTheWALThatReplayNeedsIsCopied() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split(segmentsBefore: 2)
+                let (a, b) = (split.a, split.b)
+                func segments(_ instance: Instance) throws -> Set<String> {
+                    Set(try Files.list(instance.postgres.data("pg_wal")).filter { $0.count == 24 })
+                }
+                let recycled = WALNames.segment(LSN(1 << 36), timeline: 3, segmentBytes: 16 << 20)
+                try Files.replaceDurably(
+                    b.postgres.data("pg_wal/" + recycled), Array(repeating: 0, count: 16 << 20))
+                let fork = WALNames.segment(split.divergence.fork.lsn, timeline: 1, segmentBytes: 16 << 20)
+                let own = try segments(a).filter { $0 < fork }
+                try b.write(2)
+                try a.perform(.rewind(split.plan))
+                let found = try segments(a)
+                #expect(!found.contains(recycled) && !found.contains(fork))
+                // Siblings and the archive may still need these after a promotion.
+                #expect(own.count >= 2 && found.isSuperset(of: own))
+                let marks = ArchiveMarks(WALDirectory(a.postgres.dataDirectory))
+                #expect(try marks.ready().allSatisfy { $0.hasSuffix(".history") })
+                #expect(found.sorted().dropLast().allSatisfy(marks.isDone))
+                try split.expectFollowing()
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func theSourceCompilesNothingForARewind() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -31,8 +31,11 @@ enum SourceFiles {
     }
 
     /// Answers as pg_rewind's own question for the files does: path, size, is a directory, link target.
+    ///
+    /// WAL segments and their marks are left out. pg_rewind would copy all of them, and replay needs few.
     static func listing(major: Int) -> String {
-        walk(major: major) + """
+        let isSegment = "parent.path in ('pg_wal', 'pg_wal/archive_status') and name ~ '^[0-9A-F]{24}'"
+        return walk(major: major, where: "not (\(isSegment))") + """
             select path, size, isdir, pg_tablespace_location(space.oid)
             from file left join pg_tablespace space on path = 'pg_tblspc/' || space.oid where path <> '.'
             """

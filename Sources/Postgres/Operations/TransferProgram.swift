@@ -10,6 +10,8 @@ struct TransferProgram {
 
     /// How often the operation checks for cancellation while the program runs.
     private static let pollInterval = Duration.milliseconds(200)
+    /// How soon a dry run is ended after it has begun to copy.
+    private static let dryRunInterval = Duration.milliseconds(5)
     private static let captureBytes = 64 * 1024
 
     /// Runs the program to its end and reports its progress.
@@ -33,7 +35,8 @@ struct TransferProgram {
         var exit: ChildProcess.Exit?
         var isFarEnough = false
         while exit == nil {
-            exit = child.wait(until: Deadline.after(Self.pollInterval)) { _, piece in
+            let interval = isDryRun ? Self.dryRunInterval : Self.pollInterval
+            exit = child.wait(until: Deadline.after(interval)) { _, piece in
                 guard let progress = Self.progress(String(decoding: piece, as: UTF8.self)) else { return }
                 if isDryRun { isFarEnough = true } else { context.tell(.copied(progress)) }
             }

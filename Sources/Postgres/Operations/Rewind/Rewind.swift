@@ -127,8 +127,7 @@ struct Rewind {
 
     /// Runs `pg_rewind --dry-run` and fetches the WAL segments that it misses.
     ///
-    /// The dry run is ended early, because it would fetch all that the real run does, including the source's
-    /// whole pg_wal.
+    /// The dry run is ended early, because it would fetch all that the real run does.
     private func dryRun(
         _ target: RewindTarget, _ fetcher: WALFetcher, _ doing: String, in context: OperationContext
     ) throws {
@@ -191,6 +190,7 @@ struct Rewind {
         }
         try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn)
         let size = fetcher.segmentBytes
+        try target.returnKeptWAL(segmentBytes: size)
         let last = control.minimumRecovery.lsn.bytes / size
         for number in start.bytes / size...max(start.bytes / size, last) {
             try context.cancellation.check(doing)
@@ -198,17 +198,24 @@ struct Rewind {
                 history?.timeline(of: number, segmentBytes: size, newest: plan.source.timeline) ?? 1
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
             if number >= begin.bytes / size {
-                // The source was writing this segment while pg_rewind copied it.
+                // A sibling may not have all of this segment yet.
                 try fetcher.fetch(name, from: [plan.source])
             } else if !Files.exists("\(context.wal.path)/\(name)") {
-                let kept = "\(target.keptWAL)/\(name)"
-                // pg_rewind empties a file before it finds that the source has removed it meanwhile.
-                if Files.size(of: kept) == size {
-                    try Files.renameDurably(kept, to: "\(context.wal.path)/\(name)")
-                } else {
-                    try fetcher.fetch(name)
-                }
+                try fetcher.fetch(name)
             }
+        }
+        try markAsReceived(before: last, segmentBytes: size, in: context)
+    }
+
+    /// Marks whole segments as a walreceiver does. Without a mark, Postgres would archive them again after a
+    /// promotion.
+    private func markAsReceived(before last: UInt64, segmentBytes: UInt64, in context: OperationContext)
+        throws
+    {
+        let marks = ArchiveMarks(context.wal)
+        for name in try Files.list(context.wal.path)
+        where WALNames.segment(name, segmentBytes: segmentBytes).map({ $0.number < last }) == true {
+            try marks.addDone(name)
         }
     }
 

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// Stands between pg_rewind and its source, and hides the source's own files.
+/// Stands between pg_rewind and its source, and hides the source's own files and its WAL segments.
 ///
 /// pg_rewind lists and copies the whole data directory of its source and has no option against it: one
 /// `lost+found` or socket there ends it, a FIFO hangs it. So it connects to this unix socket instead. Each of

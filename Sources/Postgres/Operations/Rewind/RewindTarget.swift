@@ -14,7 +14,7 @@ struct RewindTarget {
     var path: String { instance.data(Self.name) }
     private var walRoom: String { instance.data("pg_wal/" + Self.name) }
     /// This directory holds hard links to the segments from before the fork.
-    var keptWAL: String { walRoom + "/kept" }
+    private var keptWAL: String { walRoom + "/kept" }
 
     /// Prepares the directory for a dry run, which needs only the control file and the WAL. The data stays as
     /// it is.
@@ -29,7 +29,7 @@ struct RewindTarget {
 
     /// Prepares the directory for the real run, still without data.
     ///
-    /// pg_rewind removes WAL that the source no longer has, though replay starts in it. That WAL is kept.
+    /// pg_rewind removes the WAL, though replay starts in it. The WAL from before the fork is kept.
     func prepare(keepingWALBefore fork: LSN, segmentBytes: UInt64) throws {
         try makeEmpty()
         try Files.makeDirectory(keptWAL)
@@ -65,6 +65,18 @@ struct RewindTarget {
             if Files.exists("\(path)/pg_tblspc/\(space.oid)") { try space.relink(in: path, to: link.target) }
         }
         try PostgresFiles.move(from: path, to: instance.dataDirectory)
+    }
+
+    /// Leaves in pg_wal the segments from before the fork, and no others. Newer versions of pg_rewind spare
+    /// the segment of the fork, which ends with diverged WAL.
+    func returnKeptWAL(segmentBytes: UInt64) throws {
+        for name in try Files.list(instance.data("pg_wal")) where WALNames.timeline(ofSegment: name) != nil {
+            try Files.removeDurably(instance.data("pg_wal/" + name))
+        }
+        for name in try Files.list(keptWAL) where Files.size(of: "\(keptWAL)/\(name)") == segmentBytes {
+            try Files.move("\(keptWAL)/\(name)", to: instance.data("pg_wal/" + name))
+        }
+        try Files.syncDirectory(instance.data("pg_wal"))
     }
 
     /// Removes the directory and its content, which is worthless unless `lendData` is under way.
