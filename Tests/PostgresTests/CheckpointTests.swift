@@ -11,18 +11,21 @@ struct CheckpointTests {
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
                 let segment = "select pg_walfile_name(pg_current_wal_lsn())"
+                try a.write(1)
+                try a.sql("insert into mark values (2)")
                 let first = try a.sql(segment)
-                // With archive_mode the shutdown will switch.
+                func megabytes(_ place: String, at server: Instance) throws -> String? {
+                    try server.sql("select div(mod(\(place) - '0/0', 16777216), 1048576)")
+                }
+                // With archive_mode the shutdown will switch, and has little of this segment left to pad.
                 try a.perform(.checkpoint(successor: b.member.synchronousName))
                 #expect(try a.sql(segment) == first)
+                #expect(try megabytes("pg_current_wal_flush_lsn()", at: a) == "14")
                 try a.sql("alter system set archive_mode = off")
                 try a.perform(.stop(bound: .seconds(30)))
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
                 try a.perform(.configure(a.configuration(asPrimary: true)))
                 try b.join(a)
-                func megabytes(_ place: String, at server: Instance) throws -> String? {
-                    try server.sql("select div(mod(\(place) - '0/0', 16777216), 1048576)")
-                }
                 try a.sql("select pg_switch_wal()")
                 try a.sql("select pg_logical_emit_message(true, 'test', repeat('x', 8000000))")
                 try a.perform(.checkpoint())

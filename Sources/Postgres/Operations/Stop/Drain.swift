@@ -5,14 +5,17 @@ internal import Supervision
 struct Drain {
     let context: OperationContext
 
-    private static let drainInterval = Duration.milliseconds(3)...(.milliseconds(20))
+    /// A busy client is between two transactions only for moments, and new clients wait until each was caught
+    /// at one. So the looks follow each other closely at first.
+    private static let (quickTime, quickInterval) = (Duration.milliseconds(500), Duration.microseconds(200))
+    private static let interval = Duration.milliseconds(20)
 
     /// Ends every session that is between two transactions, until none is left or time is up.
     ///
     /// Where a pooler was told to pause, no session is ended in the first fifth of the time. The pooler
     /// disconnects by itself, and none of its clients notices.
     func drain(within limit: Duration) {
-        let began = BootClock.now()
+        let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let end = Deadline.after(limit)
         let graceEnd = Deadline.after(context.instance.hasPooler ? limit / 5 : .zero)
         // A session that was idle for long may have been ended, so this opens another.
@@ -20,7 +23,7 @@ struct Drain {
         do {
             while !Deadline.isPast(end), !context.cancellation.isCancelled {
                 guard try clientsLeft(sendingAway: Deadline.isPast(graceEnd), until: end) > 0 else { return }
-                Deadline.pause(Deadline.rest(since: began, within: Self.drainInterval))
+                Deadline.pause(Deadline.isPast(quickEnd) ? Self.interval : Self.quickInterval)
             }
             context.note(
                 "clients were still active when drain_timeout expired: their sessions are terminated")
@@ -32,13 +35,14 @@ struct Drain {
 
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
     private func clientsLeft(sendingAway: Bool, until end: Int64) throws(PostgresError) -> Int {
-        let answer = try context.statusQuery.connected(until: end).query(
-            """
+        let question = """
             select count(*),
-                count(case when $1::boolean and state = 'idle' then pg_terminate_backend(pid) end)
-            from pg_stat_activity where backend_type = 'client backend' and application_name <> $2
+                count(case when \(sendingAway) and state = 'idle' then pg_terminate_backend(pid) end)
+            from pg_stat_get_activity(null) where backend_type = 'client backend'
+                and application_name <> '\(PostgresInstance.applicationName)'
                 and application_name not like 'pgBackRest [%'
-            """, [sendingAway ? "t" : "f", PostgresInstance.applicationName], until: end)
+            """
+        let answer = try context.statusQuery.connected(until: end).query(repeated: question, until: end)
         return answer.value.flatMap { Int($0) } ?? 0
     }
 }
