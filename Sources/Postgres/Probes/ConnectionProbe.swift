@@ -8,6 +8,8 @@ public final class ConnectionProbe: Sendable {
     public static let interval = Duration.seconds(3)
     /// A probe is waited for as long as it takes; the server's own time for logging in ends it.
     private static let untilItEnds = Duration.seconds(10 * 365 * 86400)
+    /// Queries in a new backend cost more than the login. While all is well, one probe in so many asks.
+    private static let queryTurns = 4
 
     public struct Finding: Hashable, Sendable {
         /// When the newest probe that was answered, let in or refused, had begun: nanoseconds of `BootClock`.
@@ -18,6 +20,8 @@ public final class ConnectionProbe: Sendable {
         /// Postgres's message about a missing or corrupt file, likewise only after two probes.
         public var damage: String?
         fileprivate var lastFault: String?
+        /// How many probes only log in before the next one that queries.
+        fileprivate var plainTurns = 0
     }
 
     private let instance: PostgresInstance
@@ -52,9 +56,9 @@ public final class ConnectionProbe: Sendable {
         do throws(PostgresError) {
             let session = try instance.openSession(
                 with: instance.clientParameters, until: Deadline.after(Self.untilItEnds))
-            let slots = try session.query(Self.slots, until: Deadline.after(Self.untilItEnds))
-            let unread = try session.query(SettingsWatch.unread, until: Deadline.after(Self.untilItEnds))
-            fault = slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
+            let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isBorrowed
+            found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
+            fault = isPlain ? nil : try examine(session)
         } catch {
             // Nothing answered. If the socket exists, its queue is full because the postmaster accepts no
             // connections.
@@ -67,6 +71,13 @@ public final class ConnectionProbe: Sendable {
         found.damage = before.lastFault == nil ? nil : damage
         found.lastFault = fault
         return found
+    }
+
+    /// - Returns: what the operator should repair; nil when nothing.
+    private func examine(_ session: Session) throws(PostgresError) -> String? {
+        let slots = try session.query(Self.slots, until: Deadline.after(Self.untilItEnds))
+        let unread = try session.query(SettingsWatch.unread, until: Deadline.after(Self.untilItEnds))
+        return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }
 
     /// - Returns: why it failed; nil when it did not.
