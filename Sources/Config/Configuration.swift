@@ -69,6 +69,7 @@ public struct Configuration: Hashable, Sendable {
     /// Nil: never.
     public var deadMemberRemoval: Duration?
     public var hangFailover = Switch.off
+    public var hangTimeout = Duration.seconds(10)
     public var cascade = Cascade.region
 
     // Roles and passwords

@@ -321,6 +321,13 @@ extension Setting {
                 members.
                 """),
         Setting(
+            "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,
+            change: .reload,
+            help: """
+                How long the WAL disk may complete no write, or Postgres answer no connection, before the \
+                member counts as hung. Raise it above the longest pause that your storage recovers from.
+                """),
+        Setting(
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
                 In mode 'off': whether a primary whose Postgres or disk hangs is fenced and a standby is \

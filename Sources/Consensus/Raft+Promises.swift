@@ -18,6 +18,13 @@ extension Raft {
         restartElectionClock()
     }
 
+    /// The others finish their own roll calls meanwhile.
+    mutating func endBootWait() {
+        guard isBootWaiting, promise == nil, !decidesForOthersAlone else { return }
+        bootWaitEnd = now
+        campaign(notBefore: now + timings.rankStep / 4, spreadOver: timings.rankStep / 2)
+    }
+
     /// Whether an earlier run of this agent may have given a promise that is now forgotten.
     ///
     /// A promise is given to a leader, whose term is on disk before the answer: no term, no promise. And who

@@ -14,6 +14,9 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         /// Lead as soon as the rules let us: an agent that found its guard armed for its own epoch (resume).
         /// Forgotten when a leader is heard or the guard turns out to be disarmed.
         case resume
+        /// The caller has proved that no lease rests on a promise that this member forgot (protocol: Roll
+        /// call). Ends the boot wait, except that of a sole voter.
+        case noLeaseIsHeld
         /// As leader: replace the register's document. Ignored when there is an `objection(to:)` it.
         case propose(Document)
         /// As leader: start a round at once instead of at the next heartbeat; what rides along has changed.
@@ -147,6 +150,7 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         case .guardChanged(let standing): guardChanged(standing)
         case .fitnessChanged(let fitness): fitnessChanged(fitness)
         case .resume: resume()
+        case .noLeaseIsHeld: endBootWait()
         case .propose(let document): propose(document)
         case .beat: if isLeader { startRound() }
         case .release(let target): release(to: target)

@@ -37,6 +37,9 @@ public struct GuardState: Hashable, Sendable {
     /// When the last kill was complete, on `BootClock`; nil when this Postgres was not killed.
     public let killedAt: Int64?
     public let ending: Ending
+    /// A kill has left processes in the kernel, and all have SIGKILL pending. A guard of release 0.2 does not
+    /// tell.
+    public let isDoomed: Bool
 
     /// Postgres is alive and may write: an epoch is armed and its deadline ahead.
     public func isArmed(at now: Int64) -> Bool { epoch != nil && postmaster != nil && deadline > now }
@@ -67,6 +70,7 @@ public struct GuardState: Hashable, Sendable {
         self.exit = exit
         self.killedAt = killedAt == 0 ? nil : killedAt
         self.ending = ending
+        isDoomed = values["doomed"] == "1"
     }
 
     private static func exit(_ text: Substring) -> Exit? {

@@ -35,6 +35,7 @@ public struct Node: Sendable {
     /// Nil unless this member leads.
     var leadership: Leadership?
     var failover: Failover
+    var rollCall = RollCall()
     var switchover = Switchover()
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
@@ -159,10 +160,11 @@ public struct Node: Sendable {
     /// Repeats what has not been answered.
     private mutating func beat() {
         let isOpening = leadership != nil && leadership?.primary.openedAt == nil
-        let isBusy = isOpening || switchover.isRunning || document == nil
+        let isBusy = isOpening || switchover.isRunning || document == nil || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
         seekCluster()
         seekVerdict()
+        callRoll()
         askForFreezes()
         boundPromotion()
         failover.repeatFreezeAnswer()

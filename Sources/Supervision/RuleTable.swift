@@ -6,7 +6,7 @@ extension Rule {
         guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,
         promotionAbandoned, leaseEnding, disarmTheDead,
         // A primary that hangs, or cannot write its state file, makes way.
-        hungFence, halfStopped, unprovenDeath, unwrittenRelease, unwrittenHandover,
+        hungFence, halfStopped, doomedRelease, unprovenDeath, unwrittenRelease, unwrittenHandover,
         // The rules below must not disturb what is under way.
         callOffCopy, orderRunning, recordOnItsWay, postgresUnknown,
         // An operator stops the node or restarts its Postgres.

@@ -15,6 +15,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#define DEEPEST_DESCENDANT 8
+
 static void data_path(const struct guard *guard, const char *name, char path[static PATH_MAX]) {
     snprintf(path, PATH_MAX, "%s/%s", guard->options.data_directory, name);
 }
@@ -210,6 +212,47 @@ static void kill_family(pid_t pid) {
     kill(pid, SIGKILL);
 }
 
+/// Whether the process is a zombie, or has SIGKILL pending: the kernel ends it before it returns to user space.
+static bool is_doomed(pid_t pid) {
+    char path[64], text[4096];
+    snprintf(path, sizeof path, "/proc/%d/status", pid);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t count = fd < 0 ? -1 : read(fd, text, sizeof text - 1);
+    if (fd >= 0) close(fd);
+    if (count <= 0) return false;
+    text[count] = 0;
+    const char *pending = strstr(text, "\nShdPnd:");
+    if (pending != NULL && (strtoull(pending + 8, NULL, 16) >> (SIGKILL - 1) & 1) != 0) return true;
+    return strstr(text, "\nState:\tZ") != NULL && strstr(text, "\nThreads:\t1\n") != NULL;
+}
+
+/// What a walk over all descendants has found. Two walks with the same `digest` have seen the same processes.
+static struct census { uint64_t digest; int depth; bool spared; } census;
+
+static void examine(pid_t pid) {
+    census.digest = census.digest * 1000003 + (uint64_t)pid;
+    if (!is_doomed(pid) || census.depth >= DEEPEST_DESCENDANT) {
+        census.spared = true;
+        return;
+    }
+    census.depth++;
+    each_child(pid, examine);
+    census.depth--;
+}
+
+void postgres_examine(struct guard *guard) {
+    if (guard->postgres.pid == 0 || guard->postgres.ending != ENDING_KILL) return;
+    // A process whose parent ends during a walk may be missed by it, but then the next walk differs.
+    uint64_t digests[2];
+    for (int walk = 0; walk < 2; walk++) {
+        census = (struct census){0};
+        each_child(getpid(), examine);
+        if (census.spared) return;
+        digests[walk] = census.digest;
+    }
+    if (digests[0] != 0 && digests[0] == digests[1]) guard->postgres.doomed = true;
+}
+
 /// One round: our children and theirs. What is deeper becomes our child when its parent is gone (we are the
 /// subreaper), and is met in a later round.
 static void kill_round(struct guard *guard) {
@@ -230,6 +273,7 @@ static void proven_dead(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     bool killed = postgres->ending == ENDING_KILL;
     postgres->pid = 0;
+    postgres->doomed = false;
     postgres->ending = ENDING_NONE;
     if (killed) postgres->killed_at = boottime();
     if (postgres->signal_fd >= 0) close(postgres->signal_fd);

@@ -31,9 +31,9 @@ static int describe(const struct guard *guard, char *text, size_t size) {
     }
     return snprintf(text, size,
         "mode=%s epoch=%" PRIu64 " deadline=%" PRId64 " disarmed=%" PRIu64 " postmaster=%d start=%" PRIu64
-        " exit=%s killed=%" PRId64 " ending=%s",
+        " exit=%s killed=%" PRId64 " ending=%s doomed=%d",
         mode, guard->lease.epoch, guard->lease.deadline, guard->lease.disarmed, postgres->pid,
-        postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending]);
+        postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed);
 }
 
 /// False when the peer does not read: it is then cut off, and reads the state when it comes again.
@@ -70,6 +70,7 @@ void socket_answer_kills(struct guard *guard) {
         bool late = boottime() >= connection->kill_answer_by;
         if (guard->postgres.pid != 0 && !late) continue;
         connection->kill_answer_by = 0;
+        postgres_examine(guard);
         if (guard->postgres.pid != 0) postgres_survivors(survivors, sizeof survivors);
         answer(guard, connection, guard->postgres.pid != 0 ? survivors : NULL, guard->postgres.pid != 0);
     }

@@ -26,6 +26,20 @@ extension RealPostgres {
             }
         }
 
+        @Test("They boot together: nobody waits for a lease, however long it is, and nothing is lost")
+        func together() throws {
+            try Arena.trialWithLongestLease { herd, trial in
+                let nodes = try inPlaces(herd)
+                for node in nodes { try node.losePower() }
+                for node in nodes { try node.returnPower() }
+                try herd.until(herd.isWhole, within: .seconds(50))
+                // The boot wait would have lasted for 60 s.
+                #expect(nodes.allSatisfy { $0.age.map { $0 < .seconds(60) } == true })
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
         // row 45
         @Test("The freshest one stays away: the others wait for it as told, then go on without")
         func staleOnes() throws {

@@ -140,7 +140,8 @@ extension RealPostgres {
             try herd.until(.primary(isNot: troubled.name), seenBy: others, within: Arena.patience)
             let took = Moment.current - fault
             print("a disk that hangs: another primary after \(took.seconds.rounded(toPlaces: 1)) s")
-            #expect(troubled.hasLogged("abdicated", 1))
+            #expect(
+                troubled.log().contains("only waits for the kernel") && !troubled.hasLogged("abdicated", 1))
             #expect(
                 troubled.processes.contains { $0.state == "D" },
                 "without a process in the kernel this shows nothing")

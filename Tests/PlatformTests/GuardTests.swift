@@ -323,6 +323,7 @@ import Testing
         let checkpointer = try #require(
             Int32(try node.query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")))
         let freezer = try Freezer(checkpointer)
+        #expect(try !client.request(.state, timeoutNanoseconds: 20 * GuardedPostgres.seconds).state.isDoomed)
         let answer = try client.request(.kill, timeoutNanoseconds: 20 * GuardedPostgres.seconds)
         guard case .pending(let state, let survivors) = answer else {
             Issue.record("\(answer)")
@@ -332,10 +333,12 @@ import Testing
         #expect(state.ending == .kill)
         #expect(state.epoch == nil)
         #expect(survivors.contains(" \(checkpointer)("))
+        #expect(state.isDoomed)
         try client.expectRefused(.arm(epoch: 2, deadline: inSeconds(60)), "killing")
         try client.expectRefused(node.start(standby: false), "running")
         try freezer.thaw()
-        #expect(try client.expectEvent(.killed).postmaster == nil)
+        let end = try client.expectEvent(.killed)
+        #expect(end.postmaster == nil && !end.isDoomed)
     }
 
     @Test(.requiresRoot) func anotherUsersConnectionIsCut() throws {

@@ -69,16 +69,18 @@ struct HangTests {
         #expect(herd.traceTail.contains("hang_failover is off"))
     }
 
-    /// Row 10: its processes sit in the kernel, so nothing is released, and the lease runs out instead.
-    @Test func aDiskThatHangsIsWaitedOutForALeaseAndItsPrimaryNeverLeadsLikeThis() throws {
-        let herd = herd(hangFailover: true)
+    /// Row 10: its processes sit in the kernel. Unless the guard proves them doomed, the lease has to expire.
+    @Test(arguments: [true, false])
+    func aPrimaryWhoseDiskHangsIsReplacedAndNeverLeadsLikeThis(guardsTellDoom: Bool) throws {
+        let herd = Herd(3) { ($0.hangFailover, $0.guardsTellDoom) = (true, guardsTellDoom) }
+        expectWhole(herd, within: .seconds(60))
         let old = try #require(herd.primary)
         herd.hangStorage(old)
         let time = herd.run(within: .seconds(60)) { ($0.primary ?? old) != old }
-        #expect(try #require(time) < .seconds(20), "\(herd.traceTail)")
+        #expect(try #require(time) < .seconds(guardsTellDoom ? 12 : 20), "\(herd.traceTail)")
         #expect(herd.isPostgresAlive(old), "without a death that is not proven this shows nothing")
-        #expect(!herd.traceTail.contains("released"))
         herd.run(for: .seconds(60))
+        #expect(herd.lastCause == (guardsTellDoom ? .givenUp : .leaderLost))
         #expect(!herd.leads(old))
         #expect(herd.isPostgresAlive(old))
         herd.hangStorage(old, false)

@@ -54,7 +54,8 @@ enum EffectText {
         case .rolledBack(let verdict): "you were at state \(verdict.reached) before"
         case .command(let id, _): "command \(id)"
         case .commandAnswer(let id, let answer): "command \(id) \(text(answer))"
-        case .question, .reply, .news: nil
+        case .news: envelope.rollCall.map { $0.accepted.map { "untouched, with \($0)" } ?? "roll call" }
+        case .question, .reply: nil
         }
     }
 

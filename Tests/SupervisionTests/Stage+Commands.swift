@@ -43,6 +43,7 @@ extension Stage {
         case "frozen": deliver(.frozen(try answer(command)), from: sender(member))
         case "released": try release(command, member)
         case "vote": ask(command, member)
+        case "roll-call", "untouched": try rollCall(command, member)
         case "join": join(command, member)
         case "founder":
             var hello = FounderHello(
@@ -134,10 +135,11 @@ extension Stage {
         guard command.has("alive") || command.has("dead") else { return }
         let words = Words(command)
         let validity = try command["for"].map(words.duration) ?? .zero
-        let report = GuardReport(
+        var report = GuardReport(
             epoch: try words.optional("armed"), deadline: now + validity,
             highestDisarmed: try words.optional("spent") ?? guardian?.highestDisarmed ?? 0,
             isPostgresAlive: command.has("alive"))
+        report.isDoomed = command.has("doomed")
         guardian = report
         feed(.guardReported(report))
     }

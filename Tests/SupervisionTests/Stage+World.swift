@@ -1,4 +1,5 @@
 import Consensus
+import TestSupport
 
 @testable import Supervision
 
@@ -101,6 +102,18 @@ extension Stage {
         feed(.received(envelope, from: sender, channel: 9))
     }
 
+    func rollCall(_ command: ScriptCommand, _ member: MemberID) throws {
+        var envelope = Envelope(cluster: document?.clusterID, body: .news)
+        let isAnswer = command.name == "untouched"
+        let version = Version(
+            term: document?.primary?.epoch ?? 0, index: try Words(command).optional("index") ?? 1)
+        envelope.rollCall = RollCallWord(
+            caller: try Words(command).optional("caller") ?? (isAnswer ? 5 : 7),
+            accepted: isAnswer ? version : nil)
+        let isOnOurLink = isAnswer && !command.has("elsewhere")
+        feed(.received(envelope, from: sender(member), channel: isOnOurLink ? nil : 9))
+    }
+
     /// The leader's append once more, without news.
     func repeatWord() {
         guard let word, let node, let accepted = node.hard.accepted else { return }
@@ -190,7 +203,8 @@ extension Stage {
         case .consensus(.release), .consensus(.timeoutNow):
             expect(guardian?.epoch == nil, "a term is released with the guard armed")
             expect(
-                guardian?.isPostgresAlive == false || postgres.state != .primary,
+                guardian?.isPostgresAlive == false || guardian?.isDoomed == true
+                    || postgres.state != .primary,
                 "a term is released while Postgres may write")
         default: break
         }

@@ -17,7 +17,8 @@ import Testing
 ///   with changes to the document as in `start`
 /// - `peer b answers [streaming] [at=] [votes-elsewhere] [revision=2] [certificate=own]`, `peer b silent`;
 ///   `lead` waits until this node leads
-/// - `guard alive|dead [armed=4] [for=700ms] [spent=3]`, `guard lost`, `guard manual`
+/// - `guard alive|dead [armed=4] [for=700ms] [spent=3] [doomed]`, `guard lost`, `guard manual`
+/// - `roll-call b`, and the answer to ours: `untouched b [caller=5] [index=1] [elsewhere]`
 /// - `mode=quorum copies=a,b,c [need=1] [copies-next=a,b] [floor=1]` in `start` and `hear`: the durability
 /// - `write passed|failed|hangs` the write probe of a primary, which else passes
 /// - `postgres standby gate=closed settled=2:0/500 …`, `postgres primary acks=b:0/500,c:0/400`

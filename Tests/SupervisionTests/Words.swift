@@ -201,6 +201,7 @@ struct Words {
             expected: try optional("expect"))
         settings.deadMemberRemoval = try command["dead-after"].map(duration)
         settings.hangFailover = command.has("hang-failover")
+        settings.hangTimeout = try command["hang-timeout"].map(duration) ?? settings.hangTimeout
         settings.synchronousRegions = names("synchronous")?.map(\.name) ?? []
         return settings
     }

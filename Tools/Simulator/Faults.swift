@@ -139,6 +139,7 @@ final class Faults {
         world.note(machine, "fault: \(fault)")
         switch fault {
         case .crashMachine: crash(machine)
+        case .crashEverything where random.chance(0.5): powerCycle(copying: machine)
         case .crashEverything:
             for each in world.machines where each.hardware.isAlive { crash(each) }
         case .pauseMachine: pause(machine, clockToo: false)
@@ -161,6 +162,17 @@ final class Faults {
     func crash(_ machine: Machine) {
         machine.crash()
         later(spell()) { machine.boot() }
+    }
+
+    /// Most machines boot again at once, and one may be a copy of a machine that still runs.
+    private func powerCycle(copying copied: Machine) {
+        // The original of a sole voter would lead for ever.
+        let mayCopy = copied.agent.durable.hard.accepted.map { $0.document.voters.current.count > 1 } == true
+        if mayCopy, random.chance(0.5) { copied.replaceByCopy() }
+        for machine in world.machines where machine.hardware.isAlive && random.chance(0.9) {
+            machine.crash()
+            later(random.duration(upTo: .milliseconds(300))) { machine.boot() }
+        }
     }
 
     /// Somebody restores an older copy of a machine's disk, or of a part of it.

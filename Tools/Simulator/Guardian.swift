@@ -50,9 +50,11 @@ final class Guardian {
     }
 
     var report: GuardReport {
-        GuardReport(
+        var report = GuardReport(
             epoch: epoch, deadline: deadline, highestDisarmed: highestDisarmed,
             isPostgresAlive: machine.postgres.isAlive, lastExit: lastExit)
+        report.isDoomed = machine.postgres.isStuck && world.options.guardsTellDoom
+        return report
     }
 
     /// Whether Postgres may be started or promoted as primary now.

@@ -120,6 +120,8 @@ public final class Herd {
 
     public func boot(_ member: MemberID) { machine(member).boot() }
     public func crash(_ member: MemberID) { machine(member).crash() }
+    /// A copy boots at the member's address, while the original's primary runs on unheard.
+    public func replaceByCopy(_ member: MemberID) { machine(member).replaceByCopy() }
     /// The machine is down: when it boots, its disk is what it was at `copy`.
     func putBack(_ member: MemberID, to copy: Machine.DiskCopy, _ part: Machine.Part) {
         machine(member).putBack(copy, part)

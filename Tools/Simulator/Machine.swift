@@ -26,6 +26,8 @@ final class Machine {
     var adopted: PostgresModel.Directory?
     /// Its data was put back, and has not caught up with a primary since.
     var hasOlderData = false
+    /// The primary that ran here when this machine was replaced by its copy.
+    private(set) var original: Original?
     /// The content of its `cluster_secret_file`.
     var secretFile = LinkKeys.first
     var route: Route = .hold(reason: "not told yet")
@@ -77,6 +79,15 @@ final class Machine {
         while hardware.isPaused { world.schedule.resume(hardware) }
         route = .hold(reason: "down")
         world.writersMayHaveChanged(self)
+    }
+
+    /// A copy of the disk boots at this machine's address. The original is no longer heard by any agent, and
+    /// its primary runs until its guard's deadline.
+    func replaceByCopy() {
+        world.note(self, "a copy takes the place of the running machine")
+        if guardian.epoch != nil, postgres.canAcknowledge, !isExcused { original = Original(self) }
+        crash()
+        boot()
     }
 
     /// What of the machine's disk an older copy takes the place of.

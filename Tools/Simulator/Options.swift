@@ -99,6 +99,8 @@ public struct Options: Hashable, Sendable {
     public var deadMemberRemoval: Duration?
     /// Whether a primary that hangs hands over though that may cost writes.
     public var hangFailover = false
+    /// The guards tell when killed processes only wait for the kernel. Those of release 0.2 do not.
+    public var guardsTellDoom = true
     /// The value of `tls` that the cluster is bootstrapped with.
     public var beginsWithTLS = true
     /// Whether primaries archive their WAL.
@@ -149,6 +151,7 @@ extension Options {
         options.drawPostgres(&random)
         options.drawFaults(&random)
         options.hangFailover = random.chance(0.6)
+        options.guardsTellDoom = seed % 4 != 1
         options.drawDurability(seed: seed)
         options.drawOverrides(seed: seed)
         options.drawRegions(seed: seed)

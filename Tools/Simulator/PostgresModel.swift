@@ -76,6 +76,8 @@ final class PostgresModel {
     /// Killed processes that are not all gone yet; true while one of them may still write.
     private(set) var isDying = false
     private(set) var diesAsWriter = false
+    /// The killed processes that are left all wait for the disk.
+    private(set) var isStuck = false
     /// The postmaster takes nobody in; the sessions that are there go on.
     var hangs = false
     private(set) var promotionBegan = WorldTime.zero
@@ -171,7 +173,8 @@ final class PostgresModel {
         guard isDying else { return }
         let wasWriter = diesAsWriter
         diesAsWriter = false
-        if machine.doesStorageHang {
+        isStuck = machine.doesStorageHang
+        if isStuck {
             if wasWriter { world.writersMayHaveChanged(machine) }
             world.schedule.add(after: PostgresModel.storageLook, for: machine.hardware) { [self] in reap() }
             return
@@ -197,6 +200,7 @@ final class PostgresModel {
 
     /// The machine lost its power.
     func vanish() {
+        isStuck = false
         server = nil
         isDying = false
         diesAsWriter = false

@@ -19,7 +19,7 @@ enum Action: Hashable, Sendable {
     case reserve(ClusterDocument)
     /// Begin to remove a member that was silent too long.
     case removeDead(MemberID, ClusterDocument)
-    /// Release the term. The local Postgres is proven to be dead or in recovery.
+    /// Release the term. The local Postgres is proven to be dead, doomed or in recovery.
     case release(to: MemberID?, String)
     /// Fetch from a frozen member the WAL that this leader lacks.
     case pull(MemberID, Position)
@@ -104,7 +104,8 @@ extension Node {
     private mutating func release(to target: MemberID?, _ text: String) {
         invariant(armedEpoch == nil, "released term \(raft.term) with the guard armed for \(armedEpoch ?? 0)")
         invariant(
-            !isAlive || postgres.state != .primary, "released term \(raft.term) while Postgres may write")
+            !isAlive || isDoomed || postgres.state != .primary,
+            "released term \(raft.term) while Postgres may write")
         if let target { failover.transferred(to: target, at: now) }
         record(.released, .notice, text)
         switchover.releasing(walEnd: postgres.report?.settled)

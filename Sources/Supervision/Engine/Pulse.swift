@@ -12,7 +12,7 @@ struct Pulse: Sendable {
 
     mutating func hurry(_ now: Instant) { (due, latest) = (now, now) }
 
-    /// - Parameter isBusy: clients wait for a bootstrap, a failover or a switchover.
+    /// - Parameter isBusy: clients wait for a bootstrap, a cold start, a failover or a switchover.
     mutating func beat(at now: Instant, heartbeat: Duration, isBusy: Bool) {
         due = now + (isBusy ? min(.milliseconds(50), heartbeat) : heartbeat)
         latest = isBusy ? due : due + heartbeat / 2

@@ -39,7 +39,9 @@ extension Node {
             if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
         case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
         case .news:
-            if isMember(sender), let report = envelope.report { hear(report, from: sender) }
+            guard isMember(sender) else { return }
+            if let report = envelope.report { hear(report, from: sender) }
+            if let word = envelope.rollCall { take(word, from: sender, on: channel) }
         case .question, .reply, .rolledBack: break
         }
     }

@@ -55,6 +55,19 @@ extension Rule {
         applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
+    static let doomedRelease = Rule(
+        name: "doomed-release",
+        why: "Killed processes that wait for a disk never write again, so the lease need not expire first.",
+        applies: { node in
+            node.isLeader && node.isDoomed && node.armedEpoch == nil && !node.switchover.isRunning
+                && node.restartCandidate != nil
+        },
+        action: { node in
+            .release(
+                to: node.restartCandidate,
+                "all that is left of Postgres on \(node.me) is killed and only waits for the kernel")
+        })
+
     static let unprovenDeath = Rule(
         name: "unproven-death",
         why:
@@ -162,6 +175,8 @@ extension Node {
     }
 
     var isAlive: Bool { fence.report?.isPostgresAlive ?? false }
+
+    var isDoomed: Bool { isAlive && fence.report?.isDoomed == true }
 
     var armedEpoch: Term? { fence.report?.epoch }
 

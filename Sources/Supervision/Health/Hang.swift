@@ -31,11 +31,14 @@ extension Node {
     var hang: String? {
         guard isAlive else { return nil }
         if let hang = storageHang ?? damage { return hang }
-        if postgres.state == .unresponsive {
+        // The poller has waited for half of the default timeout already. A longer one is added to that.
+        if postgres.state == .unresponsive,
+            now - (health.unresponsiveSince ?? now) >= settings.hangTimeout - HealthReport.timeout
+        {
             return "Postgres does not answer the agent's session"
                 + (postgres.report?.error.map { ": \($0)" } ?? "")
         }
-        guard let silence = freshHealth?.connectionSilence, silence >= HealthReport.timeout else {
+        guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout else {
             return nil
         }
         return "connection attempts to Postgres have hung for \(seconds(silence))"
@@ -49,7 +52,7 @@ extension Node {
 
     /// Why nothing can be written to the WAL disk. The finding stays after Postgres has ended.
     var storageHang: String? {
-        guard let health = freshHealth, health.storageSilence >= HealthReport.timeout else { return nil }
+        guard let health = freshHealth, health.storageSilence >= settings.hangTimeout else { return nil }
         let error = health.storageError.map { " (\($0))" } ?? ""
         return "no write to its WAL disk has completed for \(seconds(health.storageSilence))"
             + error
@@ -75,6 +78,7 @@ extension Node {
     mutating func watchHealth() {
         let isUnasked = isAlive && postgres.report?.isStopping == true && jobs.foreground?.order.kind != .stop
         health.observe(isStoppingUnasked: isUnasked, at: now)
+        health.observe(isUnresponsive: postgres.state == .unresponsive, at: now)
         tellHang()
         guard let report = health.report else { return }
         if announcer.changed(.misconfigured, isRaised: isAlive && report.advice != nil) {

@@ -24,6 +24,8 @@ struct Health: Sendable {
     private(set) var stalledStart: StalledStart?
     /// Since when Postgres is stopping though this agent did not ask it to.
     private(set) var unaskedStopSince: Instant?
+    /// Since when the poller reports that Postgres does not answer.
+    private(set) var unresponsiveSince: Instant?
     /// This standby has received nothing for `streamTimeout` from a primary that is there. Rules read this.
     private(set) var isCutOff = false
     private var streamMissedSince: Instant?
@@ -44,6 +46,10 @@ struct Health: Sendable {
 
     mutating func observe(isStoppingUnasked: Bool, at now: Instant) {
         unaskedStopSince = isStoppingUnasked ? unaskedStopSince ?? now : nil
+    }
+
+    mutating func observe(isUnresponsive: Bool, at now: Instant) {
+        unresponsiveSince = isUnresponsive ? unresponsiveSince ?? now : nil
     }
 
     /// - Parameter isMissed: the standby should stream from a primary that is there, and does not.

@@ -14,6 +14,8 @@ public struct GuardReport: Hashable, Codable, Sendable {
     public var hasCrashed = false
     /// The postmaster last ended by a signal that the guard did not send.
     public var wasKilled = false
+    /// Postgres is alive, but every process of it has SIGKILL pending and never runs its own code again.
+    public var isDoomed = false
 
     public init(
         epoch: Term?, deadline: Instant, highestDisarmed: Term, isPostgresAlive: Bool,

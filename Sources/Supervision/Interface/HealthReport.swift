@@ -33,7 +33,7 @@ public struct HealthReport: Hashable, Codable, Sendable {
         self.walSegmentBytes = walSegmentBytes
     }
 
-    /// A silence this long counts as a hang rather than as a busy machine.
+    /// The default of `hang_timeout`.
     public static let timeout = Duration.seconds(10)
     /// How long a report stays valid. It expires because the watcher may have stalled too.
     public static let validity = Duration.seconds(3)
@@ -43,7 +43,7 @@ public struct HealthReport: Hashable, Codable, Sendable {
             && storageError == nil && advice == nil && damage == nil && !isSpaceScarce
     }
 
-    /// Longer than the time between two probes of one kind.
+    /// Longer than the time between two probes of one kind, and the least `hang_timeout`.
     private static let calmSilence = Duration.seconds(5)
 }
 

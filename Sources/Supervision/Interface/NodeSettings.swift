@@ -21,6 +21,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var deadMemberRemoval: Duration?
     /// Whether a hung primary fails over though the newest writes may be lost (mode `off`).
     public var hangFailover = false
+    /// A silence this long counts as a hang rather than as a busy machine.
+    public var hangTimeout = HealthReport.timeout
     /// Whether one member of each other region streams from the primary, and the rest of that region from
     /// that member.
     public var cascadesByRegion = true

@@ -111,6 +111,7 @@ public struct Envelope: Hashable, Codable, Sendable {
     public var roster: [RosterLine]?
     /// How far the sender's state file has got. The caller that sends the envelope fills this in.
     public var life: StateSequence?
+    public var rollCall: RollCallWord?
 
     private enum CodingKeys: String, CodingKey {
         case cluster = "cluster"
@@ -119,6 +120,7 @@ public struct Envelope: Hashable, Codable, Sendable {
         case report = "report"
         case roster = "roster"
         case life = "life"
+        case rollCall = "rollCall"
     }
 
     public init(cluster: String?, body: Body) {

@@ -186,6 +186,7 @@ final class GuardKeeper {
             highestDisarmed: state.disarmed,
             isPostgresAlive: state.postmaster != nil, lastExit: describe(state.exit))
         report.hasCrashed = state.exit?.code == 1
+        report.isDoomed = state.isDoomed
         report.wasKilled = state.exit?.code ?? 0 < 0 && state.killedAt == nil
         onReport?(report)
     }

@@ -6,6 +6,8 @@ import Supervision
 /// Reads the probes each second on the control thread, because a probe that hangs can't report that itself.
 final class HealthWatch {
     private static let interval: Int64 = 1_000_000_000
+    /// While a probe is silent, so that `hang_timeout` is not overrun by a whole interval.
+    private static let closeInterval: Int64 = 200_000_000
     /// An unchanged healthy state is reported once in this many intervals.
     private static let calmLooks = 10
 
@@ -40,8 +42,10 @@ final class HealthWatch {
     }
 
     private func look() {
-        loop.at(BootClock.now() + HealthWatch.interval) { [weak self] in self?.look() }
         let report = report(at: Agent.now())
+        let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
+        let interval = isSilent ? HealthWatch.closeInterval : HealthWatch.interval
+        loop.at(BootClock.now() + interval) { [weak self] in self?.look() }
         untold += 1
         guard !report.isCalm || !wasCalm || untold >= HealthWatch.calmLooks else { return }
         untold = 0

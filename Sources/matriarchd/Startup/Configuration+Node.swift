@@ -37,6 +37,7 @@ extension Configuration {
         settings.syncDrop = syncDrop
         settings.synchronousRegions = synchronousRegions
         settings.hangFailover = hangFailover == .on
+        settings.hangTimeout = hangTimeout
         settings.cascadesByRegion = cascade == .region
     }
 

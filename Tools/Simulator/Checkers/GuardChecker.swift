@@ -1,8 +1,8 @@
 import Consensus
 import Supervision
 
-/// I7, I23: armed before every promotion; a term is given back only when its Postgres is dead or in
-/// recovery, and never used again.
+/// I7, I23: armed before every promotion; a term is given back only when its Postgres is dead, doomed
+/// or in recovery, and never used again.
 struct GuardChecker: Checker {
     let name = "I7 I23 arming and release"
     let sights: [Sight] = [.message, .arming, .order]

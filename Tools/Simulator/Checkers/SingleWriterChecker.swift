@@ -13,6 +13,12 @@ struct SingleWriterChecker: Checker {
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         guard case .writersChanged = seen else { return nil }
         let writers = world.machines.filter { $0.postgres.mightAcknowledge && $0.hardware.isAlive }
+        for machine in world.machines {
+            guard let original = machine.original, original.mightAcknowledge(in: world), !machine.isExcused,
+                let other = writers.first(where: { !$0.isExcused && $0.generation == original.generation })
+            else { continue }
+            return "\(other.id) may acknowledge writes beside the original of \(machine.id)"
+        }
         guard writers.count > 1, !writers.contains(where: \.isExcused) else { return nil }
         let isOverlap = writers.contains { one in
             writers.contains { $0 !== one && $0.generation == one.generation }

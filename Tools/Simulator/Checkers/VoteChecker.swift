@@ -2,7 +2,7 @@ import Consensus
 import Supervision
 
 /// I19: nobody votes against its own promise, nor in the time after a boot when it can't know what it
-/// promised.
+/// promised, unless every voter has answered its roll call. Only a machine on which nothing runs answers.
 struct VoteChecker: Checker {
     let name = "I19 votes and promises"
     let sights: [Sight] = [.message, .write, .step]
@@ -10,10 +10,17 @@ struct VoteChecker: Checker {
     private var registerAtBoot: [MemberID: (life: Int, instance: Instance, lease: Duration?)] = [:]
     /// The newest term in which each voted.
     private var voted: [MemberID: Term] = [:]
+    /// Who has answered the roll call of each start of an agent.
+    private var answered: [BootNonce: Set<MemberID>] = [:]
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         switch seen {
-        case .sent(_, let envelope, _):
+        case .delivered(_, let letter, let from):
+            guard let word = letter.envelope.rollCall, word.accepted != nil else { return nil }
+            answered[word.caller, default: []].insert(from.id)
+            return nil
+        case .sent(let machine, let envelope, _):
+            if envelope.envelope.rollCall?.accepted != nil { return judgeAnswer(of: machine) }
             switch envelope.body {
             case .consensus(.timeoutNow(let message)): newestReleased = max(newestReleased, message.term)
             case .consensus(.release(let term)): newestReleased = max(newestReleased, term)
@@ -44,6 +51,19 @@ struct VoteChecker: Checker {
         voted[machine.id] = hard.votedFor == nil ? nil : hard.term
     }
 
+    private func judgeAnswer(of machine: Machine) -> String? {
+        let isBusy =
+            machine.agent.node?.isLeader == true || machine.agent.promise != nil
+            || machine.guardian.epoch != nil
+            || machine.postgres.mightAcknowledge || machine.postgres.server?.receiver != nil
+        return isBusy ? "\(machine.id) answers a roll call though it has taken part since its boot" : nil
+    }
+
+    private func hasHeardAll(_ machine: Machine) -> Bool {
+        guard let voters = machine.agent.node?.document?.voters.all else { return false }
+        return voters.allSatisfy { $0 == machine.id || answered[machine.agent.nonce]?.contains($0) == true }
+    }
+
     private func judge(
         _ machine: Machine, for candidate: MemberID, _ term: Term, _ world: World
     ) -> String? {
@@ -53,6 +73,7 @@ struct VoteChecker: Checker {
         // since the boot did so to a leader whose election has proved the same.
         if candidate != machine.id, machine.agent.promise == nil, let booted = registerAtBoot[machine.id],
             let lease = booted.lease, booted.instance == machine.agent.durable.instance,
+            !hasHeardAll(machine),
             now < SimulatedClock.firstInstant + Timings(lease: lease).promise
         {
             return "\(machine.id) votes for \(candidate) too soon after its boot"
