@@ -86,9 +86,10 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 bench: build postgres ## time without writes for each kind of loss, beside the raw floor; memory and CPU when idle
 	$(BIN)/matriarch-lab bench
 
-compare: build       ## the same faults for Matriarch, Patroni and repmgr on this machine, as root; an hour
-	@scripts/dependencies rivals
-	$(BIN)/matriarch-lab compare
+compare: build       ## the same faults for Matriarch and its peers, as root; hours, or a part: ONLY=patroni FAULT=boot LOAD=idle
+	@scripts/dependencies compare
+	@scripts/patroni
+	$(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
 
 docs: deps           ## write the texts that are made from the tables of settings and metrics
 	REWRITE=1 swift test --filter 'GeneratedTextTests|MetricsTests'

@@ -16,6 +16,7 @@ public final class BareMachine: Sendable {
     private let port: Network.Port
     private let machine: Machine
     private let services = Mutex<[Service]>([])
+    private let exported = Mutex<[String: String]>([:])
 
     private struct Service {
         var words: [String]
@@ -40,6 +41,11 @@ public final class BareMachine: Sendable {
     public var postgresBin: String { machine.postgresBin }
     public var dataDirectory: String { directory + "/data" }
 
+    /// Port 5432, as `postgres` with the password that a herd has.
+    public var door: Door {
+        Door(node: name, address: eyeAddress, port: 5432, password: HerdSecrets.operatorPassword)
+    }
+
     /// The end of what its services said.
     public var logTail: String {
         (readText(logPath) ?? "").split(whereSeparator: \.isNewline).suffix(20).joined(separator: "\n")
@@ -47,12 +53,17 @@ public final class BareMachine: Sendable {
 
     private var logPath: String { directory + "/services.log" }
     private var prefix: [String] { Network.inside(port.namespace) + machine.asPostgres }
-    private var environment: [String: String] { [Processes.marker: directory + "/"] }
+    private var environment: [String: String] {
+        exported.withLock { $0 }.merging([Processes.marker: directory + "/"]) { $1 }
+    }
 
     private var marks: Processes.Marks {
         Processes.Marks(
             directory: directory, networkNamespaces: network.namespaceInode(port).map { [$0] } ?? [])
     }
+
+    /// Sets a variable for every program that starts here from now on.
+    public func export(_ name: String, _ value: String) { exported.withLock { $0[name] = value } }
 
     /// Writes a file of the machine's, with `@WORDS@` of the template replaced.
     public func write(_ template: String, _ values: [String: String], to name: String) throws {
@@ -103,20 +114,6 @@ public final class BareMachine: Sendable {
         services.withLock { $0.removeAll { $0.words[0].hasSuffix("/" + program) } }
     }
 
-    // MARK: Faults
-
-    /// SIGKILL to the service that runs this program, and nothing else: nobody starts it again.
-    public func killService(_ program: String) throws {
-        try withService(program) { service in
-            try service.process?.signal(SIGKILL)
-            service.reap()
-        }
-    }
-
-    public func startService(_ program: String) throws {
-        try withService(program) { $0.process = try spawn($0.words) }
-    }
-
     private func withService(_ program: String, _ body: (inout Service) throws -> Void) throws {
         try services.withLock { services in
             guard let index = services.firstIndex(where: { $0.words[0].hasSuffix("/" + program) }) else {
@@ -125,6 +122,8 @@ public final class BareMachine: Sendable {
             try body(&services[index])
         }
     }
+
+    // MARK: Faults
 
     /// SIGKILL to the parent of all processes of Postgres.
     public func killPostmaster() throws {

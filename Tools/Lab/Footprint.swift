@@ -38,16 +38,25 @@ public struct Footprint: Sendable {
         Double(try ticks(process)) / Double(sysconf(Int32(_SC_CLK_TCK)))
     }
 
+    /// Processor time that a process and its children, living or ended, have used so far.
+    public static func familySeconds(_ process: Processes.Entry) throws -> Double {
+        // A child that ends meanwhile counts as an ended one.
+        let living = try ProcessTable.children(of: process.pid).compactMap { try? ticks($0) }.reduce(0, +)
+        return Double(try living + ticks(process, withEndedChildren: true))
+            / Double(sysconf(Int32(_SC_CLK_TCK)))
+    }
+
     /// User and system time so far, in clock ticks.
-    private static func ticks(_ process: Processes.Entry) throws -> Int {
+    private static func ticks(_ process: Processes.Entry, withEndedChildren: Bool = false) throws -> Int {
         guard let text = readText("/proc/\(process.pid)/stat"), let close = text.lastIndex(of: ")") else {
             throw LabError("\(Processes.describe(process)) has ended")
         }
         let fields = text[text.index(after: close)...].split(separator: " ")
-        guard fields.count > 12, let user = Int(fields[11]), let system = Int(fields[12]) else {
+        let times = fields.dropFirst(11).prefix(4).compactMap { Int($0) }
+        guard times.count == 4 else {
             throw LabError("/proc/\(process.pid)/stat cannot be read: \(text)")
         }
-        return user + system
+        return times.prefix(withEndedChildren ? 4 : 2).reduce(0, +)
     }
 
     /// Its memory now, shared pages counted by their share.

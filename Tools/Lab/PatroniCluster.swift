@@ -4,8 +4,9 @@ public final class PatroniCluster: Rival {
         public var ttl = 30
         public var loopWait = 10
         public var retryTimeout = 10
-        public var startTimeout = 300
-        public var isSynchronous = false
+        /// `synchronous_mode`: false, true or quorum.
+        public var synchronousMode = "false"
+        public var isStrict = false
         /// Data that Patroni did not create may have another role for replication.
         public var replication = (role: "replicator", password: HerdSecrets.replicationPassword)
 
@@ -15,7 +16,7 @@ public final class PatroniCluster: Rival {
         /// Synchronous mode, with a round each second and limits that a busy machine keeps.
         public static var synchronous: Settings {
             var settings = Settings()
-            (settings.loopWait, settings.isSynchronous) = (1, true)
+            (settings.loopWait, settings.synchronousMode) = (1, "true")
             return settings
         }
     }
@@ -23,10 +24,16 @@ public final class PatroniCluster: Rival {
     public let machines: BareMachines
     public let agent = "patroni"
     private let settings: Settings
+    private let programs: String
+
+    /// Where `scripts/patroni` puts the programs of the newest release.
+    public static let newest = "/var/cache/matriarch-test/patroni/bin"
 
     /// Starts etcd, and no Patroni yet.
-    public init(_ settings: Settings, on machines: BareMachines) throws {
-        (self.settings, self.machines) = (settings, machines)
+    ///
+    /// - Parameter programs: the directory of `patroni` and `patronictl`.
+    public init(_ settings: Settings, on machines: BareMachines, programs: String = "/usr/bin") throws {
+        (self.settings, self.machines, self.programs) = (settings, machines, programs)
         for machine in machines.all { try PatroniCluster.startEtcd(on: machine, of: machines.all) }
     }
 
@@ -43,17 +50,18 @@ public final class PatroniCluster: Rival {
     public func start(_ member: Int, data: String? = nil) throws {
         let machine = machines.all[member]
         try machine.write(
-            try benchmarkFile("compare/patroni.yml"),
+            try Checkout.read("benchmarks/compare/patroni.yml"),
             [
                 "NAME": machine.name, "ADDRESS": machine.address, "DIRECTORY": machine.directory,
                 "DATA": data ?? machine.dataDirectory, "BIN": machine.postgresBin,
                 "ETCD": machines.all.map { "\($0.address):2379" }.joined(separator: ","),
                 "TTL": "\(settings.ttl)", "LOOP": "\(settings.loopWait)",
-                "RETRY": "\(settings.retryTimeout)", "START": "\(settings.startTimeout)",
-                "SYNCHRONOUS": "\(settings.isSynchronous)", "PASSWORD": HerdSecrets.operatorPassword,
+                "RETRY": "\(settings.retryTimeout)",
+                "SYNCHRONOUS": settings.synchronousMode, "STRICT": "\(settings.isStrict)",
+                "PASSWORD": HerdSecrets.operatorPassword,
                 "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,
             ], to: "patroni.yml")
-        try machine.serve("/usr/bin/patroni", configuration(of: member))
+        try machine.serve(programs + "/patroni", configuration(of: member))
     }
 
     public func configuration(of member: Int) -> String { machines.all[member].directory + "/patroni.yml" }
@@ -61,7 +69,7 @@ public final class PatroniCluster: Rival {
     /// Runs `patronictl`.
     @discardableResult
     public func control(_ words: [String], on member: Int = 0) throws -> String {
-        try machines.all[member].run(["/usr/bin/patronictl", "-c", configuration(of: member)] + words)
+        try machines.all[member].run([programs + "/patronictl", "-c", configuration(of: member)] + words)
     }
 
     /// Waits until commits wait for a standby.
@@ -70,6 +78,14 @@ public final class PatroniCluster: Rival {
         try until("Patroni has a synchronous standby", within: .seconds(120)) {
             try Session(doors[primary], within: .seconds(10)).value(question) == "1"
         }
+    }
+
+    /// Patroni has recorded that every standby streams, and in quorum mode that each counts.
+    public func isReady(primary: Int) -> Bool {
+        let url = "http://\(machines.all[primary].address):8008/cluster"
+        guard let said = try? machines.all[primary].run("curl", "-sm", "1", url) else { return false }
+        return said.ranges(of: #""state": "streaming""#).count == machines.all.count - 1
+            && (settings.synchronousMode != "quorum" || !said.contains(#""role": "replica""#))
     }
 
     private static func startEtcd(on machine: BareMachine, of all: [BareMachine]) throws {

@@ -52,7 +52,9 @@ public enum PgBench {
     private static func attempt(
         _ door: Door, _ options: [String], within limit: Duration
     ) throws -> Tool.Outcome {
-        let place = ["-h", door.address, "-p", String(door.port), "-U", door.user, "postgres"]
+        // A machine that has lost its power sends no reset.
+        let database = "dbname=postgres keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
+        let place = ["-h", door.address, "-p", String(door.port), "-U", door.user, database]
         return try Tool.attempt(
             ["\(try Machine().postgresBin)/pgbench"] + options + place,
             environment: ["PGPASSWORD": door.password], within: limit)

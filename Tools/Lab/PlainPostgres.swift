@@ -1,6 +1,6 @@
 internal import FoundationEssentials
 internal import Glibc
-internal import Platform
+public import Platform
 internal import Synchronization
 
 /// A Postgres without Matriarch: the floor of the benchmarks, and something real to test the laboratory on.
@@ -11,7 +11,7 @@ public final class PlainPostgres: Sendable {
     public let door: Door
     /// By which the other server reaches it; `door` is how we do.
     let peerAddress: String
-    let dataDirectory: String
+    public let dataDirectory: String
     private var logPath: String { dataDirectory + ".log" }
     private let machine: Machine
     private let prefix: [String]
@@ -42,18 +42,39 @@ public final class PlainPostgres: Sendable {
         ])
         let hba = "\nhost all all all scram-sha-256\nhost replication all all scram-sha-256\n"
         try append(hba, to: "pg_hba.conf")
-        try append("max_wal_senders = 10\nwal_level = replica\nhot_standby = on\n", to: "postgresql.conf")
+        try append(
+            "max_wal_senders = 10\nwal_level = replica\nhot_standby = on\nwal_keep_size = 256MB\n",
+            to: "postgresql.conf")
     }
 
     /// Copies another Postgres and follows it.
     func clone(_ primary: PlainPostgres) throws {
-        let door = primary.door
         try run([
             "pg_basebackup", "-D", dataDirectory, "-R", "--checkpoint=fast", "--no-sync", "-d",
-            "host=\(primary.peerAddress) port=\(door.port) user=\(door.user) password=\(door.password) "
-                + "application_name=\(name)",
+            connection(to: primary),
         ])
         try append("wal_retrieve_retry_interval = '100ms'\n", to: "postgresql.conf")
+    }
+
+    private func connection(to primary: PlainPostgres) -> String {
+        let door = primary.door
+        return "host=\(primary.peerAddress) port=\(door.port) user=\(door.user) password=\(door.password) "
+            + "application_name=\(name)"
+    }
+
+    /// Runs pg_rewind, which first completes crash recovery, and makes this a standby of the other.
+    public func rewind(to primary: PlainPostgres) throws {
+        try run(["pg_rewind", "-D", dataDirectory, "-R", "--source-server", connection(to: primary)])
+    }
+
+    /// A fast shutdown, after which the server starts as a standby of the other.
+    public func stop(toFollow primary: PlainPostgres) throws {
+        try postmaster.withLock {
+            try $0?.signal(SIGINT)
+            _ = $0?.wait()
+        }
+        try machine.write("", to: dataDirectory + "/standby.signal")
+        try append("primary_conninfo = '\(connection(to: primary))'\n", to: "postgresql.auto.conf")
     }
 
     public func start() throws {
@@ -95,7 +116,21 @@ public final class PlainPostgres: Sendable {
     }
 
     /// The postmaster and all of its processes at once, as a machine that loses power.
-    public func kill() throws { try Processes.killAll(Processes.Marks(directory: dataDirectory)) }
+    public func kill() throws {
+        try Processes.killAll(Processes.Marks(directory: dataDirectory))
+        // Until it is reaped, its number in postmaster.pid passes for a running server's.
+        postmaster.withLock { _ = $0?.wait() }
+    }
+
+    public var process: Processes.Entry? { postmaster.withLock { $0.flatMap { ProcessTable.entry($0.pid) } } }
+
+    /// Waits until a standby has caught up with this primary.
+    public func untilFollowed(within limit: Duration) throws {
+        let session = try Session(door, within: .seconds(5))
+        try until("a standby streams from \(name)", within: limit) {
+            try session.value("select count(*) from pg_stat_replication where state = 'streaming'") != "0"
+        }
+    }
 
     /// Ends recovery; returns when writes are possible.
     public func promote() throws {

@@ -75,6 +75,8 @@ public enum Processes {
             if .current > deadline {
                 throw LabError("processes of \(marks.directory) outlive SIGKILL: \(left.map(describe))")
             }
+            // None may see another end and start it again.
+            left.forEach { signal(SIGSTOP, $0) }
             left.forEach { signal(SIGKILL, $0) }
             pause(.milliseconds(5))
         }

@@ -27,7 +27,7 @@ public final class RepmgrCluster: Rival {
     /// Makes the first machine the primary and the others its standbys, and starts repmgrd on all.
     public init(_ settings: Settings, on machines: BareMachines) throws {
         self.machines = machines
-        let template = try benchmarkFile("compare/repmgr.conf")
+        let template = try Checkout.read("benchmarks/compare/repmgr.conf")
         for (index, machine) in machines.all.enumerated() {
             try machine.write(
                 template,
@@ -55,7 +55,7 @@ public final class RepmgrCluster: Rival {
                 try machine.run("cp", "-p", first.directory + "/key", first.directory + "/key.pub", ".")
             }
             try machine.write(
-                try benchmarkFile("compare/sshd_config"),
+                try Checkout.read("benchmarks/compare/sshd_config"),
                 ["ADDRESS": machine.address, "DIRECTORY": machine.directory], to: "sshd_config")
             try machine.serve("/usr/sbin/sshd", "-D", "-e", "-f", machine.directory + "/sshd_config")
         }
@@ -67,7 +67,7 @@ public final class RepmgrCluster: Rival {
         try machine.run(
             bin + "/initdb", "-D", "data", "-U", "postgres", "-A", "trust", "--pwfile", "password", "-k")
         try machine.write(
-            try benchmarkFile("compare/postgresql.conf"), ["DIRECTORY": machine.directory],
+            try Checkout.read("benchmarks/compare/postgresql.conf"), ["DIRECTORY": machine.directory],
             to: "data/postgresql.conf")
         let hba = [
             "local all all trust", "host all,replication repmgr 10.77.0.0/24 trust",
@@ -86,7 +86,7 @@ public final class RepmgrCluster: Rival {
         try repmgr(
             machine, "-h", source, "-U", "repmgr", "-d", "repmgr", "standby", "clone", "--fast-checkpoint")
         try machine.write(
-            try benchmarkFile("compare/postgresql.conf"), ["DIRECTORY": machine.directory],
+            try Checkout.read("benchmarks/compare/postgresql.conf"), ["DIRECTORY": machine.directory],
             to: "data/postgresql.conf")
         try start(machine)
         try repmgr(machine, "standby", "register", "--wait-sync=60")

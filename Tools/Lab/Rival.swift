@@ -1,19 +1,15 @@
-internal import Platform
-
 /// Somebody else's high availability, on machines that know nothing of Matriarch or do not run it yet.
 public protocol Rival {
     var machines: BareMachines { get }
+    /// The machines that hold data.
+    var members: [BareMachine] { get }
     /// The program that decides.
     var agent: String { get }
 }
 
 extension Rival {
-    /// Port 5432 of each machine, as `postgres` with the password that a herd has.
-    public var doors: [Door] {
-        machines.all.map {
-            Door(node: $0.name, address: $0.eyeAddress, port: 5432, password: HerdSecrets.operatorPassword)
-        }
-    }
+    public var members: [BareMachine] { machines.all }
+    public var doors: [Door] { members.map(\.door) }
 
     /// The end of each member's log.
     public var lastWords: String {
@@ -56,11 +52,6 @@ extension Herd {
     public func bootstrap(from founder: HerdNode) throws {
         for node in nodes { try node.configure(["bootstrap_expect": node === founder ? "1" : nil]) }
     }
-}
-
-/// A file of `benchmarks`, in the tree that this program was built in.
-func benchmarkFile(_ path: String) throws -> String {
-    try Files.readText("\(Programs.sourceRoot)/benchmarks/\(path)", limit: 1 << 20)
 }
 
 /// Waits for a condition; bounded.

@@ -1,7 +1,7 @@
 internal import Platform
 internal import Synchronization
 
-/// pgbench's own transactions, at a rate that leaves most of a small machine to the herd.
+/// pgbench's own transactions at a fixed rate, which by default leaves most of a small machine to the herd.
 ///
 /// pgbench ends when its sessions do, so it is started again and again, at each door in turn. A run that
 /// fails is no finding: the tables tell what was done. `PgBench.prepare` makes them.
@@ -10,15 +10,16 @@ public final class SteadyLoad: Sendable {
     private let thread = Mutex<Thread?>(nil)
 
     /// Begins at once, and goes on until `stop`.
-    public init(through doors: [Door], perSecond: Int = 50) throws {
+    public init(through doors: [Door], perSecond: Int = 50, clients: Int = 4) throws {
         let pace = ["--rate", String(perSecond)]
         let started = try Thread.start(name: "pgbench") { [self] in
+            var failures = 0
             for turn in 0... {
                 if hasEnded.load(ordering: .relaxed) { return }
                 let door = doors[turn % doors.count]
-                if (try? PgBench.run(door, pace, clients: 4, for: .seconds(10))) == nil {
-                    pause(.milliseconds(200))
-                }
+                let result = try? PgBench.run(door, pace, clients: clients, for: .seconds(10))
+                failures = result == nil ? failures + 1 : 0
+                if failures >= doors.count { pause(.milliseconds(200)) }
             }
         }
         thread.withLock { $0 = started }

@@ -23,6 +23,8 @@ public final class Writer: Sendable {
     public static let table = "lab_writes"
     /// The usual time between two writes through one door, from start to start.
     public static let beat: Duration = .milliseconds(10)
+    /// Between two logins at a member's own Postgres, which forks for each even while it refuses them.
+    private static let loginPause: Duration = .milliseconds(50)
     /// An application's patience: longer than any planned hand-over, shorter than a person's.
     private static let limit: Duration = .seconds(2)
     /// Far above what a test of some minutes writes (3 doors x 100 per second); a bound all the same.
@@ -129,7 +131,8 @@ public final class Writer: Sendable {
                 note(error.description, at: door)
                 session = nil
             }
-            pause(beat - (.current - began))
+            let logsInAgain = staysAtStandbys && session == nil
+            pause((logsInAgain ? max(beat, Writer.loginPause) : beat) - (.current - began))
         }
     }
 

@@ -20,7 +20,8 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, addresses, returns, checks, moves, faults, idle, copies, tls, backups, moving
+        case commits, proxy, addresses, returns, checks, moves, faults, switchover, boot, rejoin, idle
+        case copies, tls, backups, moving
     }
 
     private var runs = 3
@@ -83,7 +84,10 @@ struct Bench {
             case .moves: try MoveBench().measure(runs: runs)
             case .moving: try MovingBench().measure(runs: runs)
             case .faults: try runFaults()
-            case .idle: try measureFootprint()
+            case .idle: try IdleBench(span: idle).measure()
+            case .rejoin: try RejoinBench(runs: runs).measure()
+            case .switchover: try OutageBench(runs: runs).measureSwitchovers()
+            case .boot: try OutageBench(runs: runs).measureBoots()
             case .copies:
                 try copies.measureRewinds()
                 try copies.measureClones()
@@ -260,28 +264,6 @@ struct Bench {
             while writer.count < before + 50, .current < deadline { usleep(10_000) }
             return writer.longestGap(since: start).length
         }
-    }
-
-    private func measureFootprint() throws {
-        say("\nWhat one node costs, idle for \(idle.forPeople) (lease 5s; Postgres itself not counted):")
-        let herd = try Herd(Herd.Options())
-        try herd.start()
-        try herd.until(herd.isWhole, within: Bench.patience)
-        let parts = [HerdNode.Part.agent, .guardian, .relay]
-        let all = try herd.nodes.flatMap { node in try parts.map { try node.process($0) } }
-        let measured = try Footprint.measure(all, over: idle)
-        for (index, node) in herd.nodes.enumerated() {
-            let costs = Array(measured[(index * parts.count)...].prefix(parts.count))
-            var table = Table([node.name, "PSS", "CPU of a core"])
-            for cost in costs + [Footprint.sum(costs)] {
-                let megabytes = (Double(cost.proportionalBytes) / 1_048_576).rounded(toPlaces: 1)
-                table.add([
-                    cost.program, "\(megabytes) MB", "\((cost.cpuShare * 100).rounded(toPlaces: 2)) %",
-                ])
-            }
-            say(table.text)
-        }
-        try herd.destroy()
     }
 
     private func cells(_ series: Series?, _ floor: Series) -> [String] {

@@ -31,7 +31,7 @@ private func usage() -> Never {
                matriarch-lab demo --regions  nine nodes in five regions: one is lost, the leadership moves
                matriarch-lab stop            ends the herds that `demo --keep` left running
                matriarch-lab bench           measures failovers, beside Postgres without Matriarch
-               matriarch-lab compare         the same faults for Matriarch, Patroni and repmgr (make compare)
+               matriarch-lab compare         the same faults for Matriarch and its peers (make compare)
         """, to: STDERR_FILENO)
     exit(usageExit)
 }

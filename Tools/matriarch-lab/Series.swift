@@ -10,7 +10,9 @@ struct Series: CustomStringConvertible {
 
     var median: Duration { runs.sorted()[runs.count / 2] }
 
-    func ratio(to other: Series) -> String { (median.seconds / other.median.seconds).rounded(toPlaces: 1) }
+    func ratio(to other: Series, places: Int = 1) -> String {
+        (median.seconds / other.median.seconds).rounded(toPlaces: places)
+    }
 
     var description: String { "\(median.forPeople) [\(runs.map(\.forPeople).joined(separator: ", "))]" }
 }

@@ -18,8 +18,8 @@ bootstrap:
     retry_timeout: @RETRY@
     maximum_lag_on_failover: 1048576
     check_timeline: true
-    primary_start_timeout: @START@
     synchronous_mode: @SYNCHRONOUS@
+    synchronous_mode_strict: @STRICT@
     postgresql:
       use_pg_rewind: true
       remove_data_directory_on_rewind_failure: true

@@ -4,40 +4,43 @@ import Lab
 protocol Contestant {
     /// The members' own Postgres, no proxy of anybody's between.
     var doors: [Door] { get }
-    func losePower(_ member: Int) throws
-    func returnPower(_ member: Int) throws
-    func isolate(_ member: Int) throws
-    func heal(_ member: Int) throws
+    /// Where applications write. Without a proxy they try all members at once, which no driver beats.
+    var entrances: [Door] { get }
+    /// The members' machines come first, then those that the product needs beside them.
+    var machineCount: Int { get }
+    /// The product itself would fail over to either standby.
+    func isReady(primary: Int) -> Bool
+    func losePower(_ machine: Int) throws
+    func returnPower(_ machine: Int) throws
+    func isolate(_ machine: Int) throws
+    func heal(_ machine: Int) throws
     func killPostmaster(_ member: Int) throws
-    /// The program that decides.
-    func killAgent(_ member: Int) throws
-    func startAgent(_ member: Int) throws
     /// As its manual has it.
     func switchOver(from member: Int) throws
     /// The end of each member's log.
     var lastWords: String { get }
 }
 
-/// Matriarch, with the settings that a new cluster has unless others are given.
+/// Matriarch, with the settings that a new cluster has.
 final class HerdContestant: Contestant {
     private let herd: Herd
     var doors: [Door] { herd.databaseDoors }
+    var entrances: [Door] { herd.entrances }
+    var machineCount: Int { herd.nodes.count }
 
-    init(_ settings: [String: String] = [:]) throws {
-        herd = try Herd(Herd.Options(settings: settings))
+    init() throws {
+        herd = try Herd(Herd.Options())
         try herd.start()
-        try herd.until(herd.isWhole, within: .seconds(90))
     }
 
-    deinit { try? herd.destroy() }
-
-    func losePower(_ member: Int) throws { try herd.nodes[member].losePower() }
-    func returnPower(_ member: Int) throws { try herd.nodes[member].returnPower() }
-    func isolate(_ member: Int) throws { try herd.nodes[member].cut(.everything) }
-    func heal(_ member: Int) throws { try herd.nodes[member].heal() }
+    func isReady(primary: Int) -> Bool {
+        (try? herd.nodes[primary].view()).map(herd.bearsALoss.holds) == true
+    }
+    func losePower(_ machine: Int) throws { try herd.nodes[machine].losePower() }
+    func returnPower(_ machine: Int) throws { try herd.nodes[machine].returnPower() }
+    func isolate(_ machine: Int) throws { try herd.nodes[machine].cut(.everything) }
+    func heal(_ machine: Int) throws { try herd.nodes[machine].heal() }
     func killPostmaster(_ member: Int) throws { try herd.nodes[member].kill(.postmaster) }
-    func killAgent(_ member: Int) throws { try herd.nodes[member].kill(.agent) }
-    func startAgent(_ member: Int) throws { try herd.nodes[member].start() }
 
     func switchOver(from member: Int) throws {
         let outcome = try herd.nodes[member].command("switchover")
@@ -48,14 +51,19 @@ final class HerdContestant: Contestant {
 }
 
 extension Contestant where Self: Rival {
-    func losePower(_ member: Int) throws { try machines.all[member].losePower() }
-    func returnPower(_ member: Int) throws { try machines.all[member].returnPower() }
-    func isolate(_ member: Int) throws { try machines.all[member].isolate() }
-    func heal(_ member: Int) throws { try machines.all[member].heal() }
+    var entrances: [Door] { doors }
+    var machineCount: Int { machines.all.count }
+    func losePower(_ machine: Int) throws { try machines.all[machine].losePower() }
+    func returnPower(_ machine: Int) throws { try machines.all[machine].returnPower() }
+    func isolate(_ machine: Int) throws { try machines.all[machine].isolate() }
+    func heal(_ machine: Int) throws { try machines.all[machine].heal() }
     func killPostmaster(_ member: Int) throws { try machines.all[member].killPostmaster() }
-    func killAgent(_ member: Int) throws { try machines.all[member].killService(agent) }
-    func startAgent(_ member: Int) throws { try machines.all[member].startService(agent) }
 }
 
 extension PatroniCluster: Contestant {}
-extension RepmgrCluster: Contestant {}
+extension AutoFailoverCluster: Contestant {}
+
+extension RepmgrCluster: Contestant {
+    /// repmgr fails over to any standby that is attached.
+    func isReady(primary: Int) -> Bool { true }
+}

@@ -1,0 +1,41 @@
+import Lab
+import Testing
+
+@testable import matriarch_lab
+
+/// What `make compare` makes of its runs.
+@Suite struct ComparisonTests {
+    private static func line(_ product: String, _ away: String, _ strength: String, lost: Int = 0) -> String {
+        "\(product)\t1.0\tmachine\tidle\t\(away)\t\(strength)\t\(lost)\n"
+    }
+
+    @Test func theDocsShowTheRecordedRuns() throws {
+        let results = try Results.read()
+        let page = try Checkout.read(Results.page)
+        #expect(!results.runs.isEmpty)
+        #expect(try results.placingTable(in: page) == page, "run: matriarch-lab compare --report")
+        #expect(try Checkout.read(Results.chartPath) == results.chart)
+        #expect(try Checkout.read(Results.path) == results.text)
+    }
+
+    @Test func aCellIsTheMedianWithItsRangeAndTheBestIsBoldWhoeverHasIt() throws {
+        let ours = [("5000", "900"), ("7000", "-"), ("5100", "300")].map { Self.line("matriarch", $0, $1) }
+        let table = try Results(ours.joined() + Self.line("repmgr", "450", "-", lost: 3)).table
+        #expect(table.contains("| primary's machine lost, idle | 5.1 (5.0–7.0) | **0.45** (0.45–0.45) |"))
+        #expect(table.contains("| primary's machine lost, idle | **0.90** (0.30–never) | never |"))
+        #expect(table.contains("| 0 in 3 runs | 3 in 1 runs |"))
+    }
+
+    @Test func aPartReplacesOnlyItsOwnRuns() throws {
+        var results = try Results(Self.line("matriarch", "1", "1") + Self.line("patroni", "2", "2"))
+        results.replace(with: try Results(Self.line("patroni", "3", "3")).runs)
+        #expect(results.runs.map(\.away) == [.milliseconds(1), .milliseconds(3)])
+    }
+
+    @Test func aBrokenLineIsNamed() {
+        let error = #expect(throws: LabError.self) {
+            try Results(Self.line("patroni", "2", "2") + Self.line("patroni", "soon", "2"))
+        }
+        #expect(error?.description.contains("line 2") == true)
+    }
+}

@@ -1,0 +1,60 @@
+/// pg_auto_failover with its default settings. The last machine is the monitor's.
+public final class AutoFailoverCluster: Rival {
+    public let machines: BareMachines
+    public let agent = "pg_autoctl"
+    public var members: [BareMachine] { machines.all.dropLast() }
+
+    private var monitor: BareMachine { machines.all[machines.all.count - 1] }
+    private var monitorSession: Session?
+
+    /// Makes the first machine the primary and lets the others join.
+    public init(on machines: BareMachines) throws {
+        self.machines = machines
+        try create(["monitor"], on: monitor)
+        try until("the monitor runs", within: .seconds(60)) { (try? admitUs(at: monitor)) != nil }
+        let url = "postgres://autoctl_node@\(monitor.address):5432/pg_auto_failover"
+        for (index, machine) in members.enumerated() {
+            try create(["postgres", "--monitor", url, "--name", machine.name], on: machine)
+            // The standbys copy the primary's rules.
+            if index > 0 { continue }
+            try until("\(machine.name) runs", within: .seconds(60)) { (try? admitUs(at: machine)) != nil }
+        }
+    }
+
+    private func create(_ words: [String], on machine: BareMachine) throws {
+        // The machines share the home directory, /tmp and /run, where its files and the sockets would be.
+        for name in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR", "PG_REGRESS_SOCK_DIR", "PGHOST"] {
+            machine.export(name, machine.directory)
+        }
+        machine.export("PGDATA", machine.dataDirectory)
+        try machine.run(
+            ["/usr/bin/pg_autoctl", "create"] + words
+                + ["--pgctl", machine.postgresBin + "/pg_ctl", "--pgport", "5432"]
+                + ["--hostname", machine.address, "--auth", "trust", "--no-ssl"])
+        try machine.serve("/usr/bin/pg_autoctl", "run")
+    }
+
+    private func admitUs(at machine: BareMachine) throws {
+        let psql = [machine.postgresBin + "/psql", "-d", "postgres", "-c"]
+        try machine.run(psql + ["alter role postgres password '\(HerdSecrets.operatorPassword)'"])
+        try machine.run("sh", "-c", "echo 'host all postgres all scram-sha-256' >> data/pg_hba.conf")
+        try machine.run(psql + ["select pg_reload_conf()"])
+    }
+
+    /// The monitor takes one member for the primary and the others for healthy secondaries.
+    public func isReady(primary: Int) -> Bool {
+        let question = """
+            select bool_and(reportedstate = goalstate and goalstate in ('primary', 'secondary')
+                and health = 1) from pgautofailover.node
+            """
+        let door = monitor.door.to("pg_auto_failover")
+        monitorSession = try? Session.reusing(monitorSession, at: door, within: .seconds(1))
+        let answer = try? monitorSession?.value(question, within: .seconds(1))
+        if answer == nil { monitorSession = nil }
+        return answer == "t"
+    }
+
+    public func switchOver(from member: Int) throws {
+        try monitor.run("/usr/bin/pg_autoctl", "perform", "switchover")
+    }
+}

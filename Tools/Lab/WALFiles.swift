@@ -1,0 +1,27 @@
+internal import Platform
+
+/// The segments in a data directory's pg_wal, which have the usual 16 MB.
+public struct WALFiles {
+    private let path: String
+
+    public init(in dataDirectory: String) { path = dataDirectory + "/pg_wal" }
+
+    /// Sorted by timeline, then by number.
+    public var segments: [String] {
+        get throws { try Files.list(path).filter { $0.count == 24 && $0.allSatisfy(\.isHexDigit) }.sorted() }
+    }
+
+    /// Adds segments far ahead of the newest one, where Postgres takes them for recycled ones.
+    public func grow(to count: Int) throws {
+        let present = try segments
+        guard let timeline = present.last?.prefix(8) else { throw LabError("\(path) has no segment") }
+        func hex(_ number: Int) -> String {
+            String(("0000000" + String(number, radix: 16, uppercase: true)).suffix(8))
+        }
+        let names = (0..<count).map { "\(timeline)\(hex(0x1000 + $0 / 256))\(hex($0 % 256))" }
+        let missing = names.filter { !present.contains($0) }.prefix(max(0, count - present.count))
+        if missing.isEmpty { return }
+        let script = "for file; do fallocate -l 16M $file || exit; done"
+        try Tool.run(try Machine().asPostgres + ["sh", "-c", script, "sh"] + missing.map { "\(path)/\($0)" })
+    }
+}

@@ -1,0 +1,29 @@
+import Lab
+
+/// The load of the benchmarks and of the comparison.
+extension SteadyLoad {
+    private static let (scale, rate) = (50, 600)
+
+    static var benchmarkText: String { "pgbench at scale \(scale) with \(rate) transactions a second" }
+
+    /// Makes the tables and starts the load.
+    ///
+    /// - Parameter servers: the members' own Postgres, of which one is the primary.
+    static func benchmark(through doors: [Door], servers: [Door]) throws -> SteadyLoad {
+        let patience = Duration.seconds(300)
+        let primary = servers[try servers.onlyPrimary(within: patience)]
+        try PgBench.prepare(primary, scale: scale)
+        // No fault is to meet the bulk load's WAL: all members replay it and write their buffers.
+        let session = try Session(primary, within: .seconds(10))
+        try session.run("checkpoint", within: patience)
+        let end = try session.value("select pg_current_wal_lsn()") ?? ""
+        for server in servers where server != primary {
+            let standby = try Session(server, within: .seconds(10))
+            try until("\(server.node) has replayed the tables", within: patience) {
+                try standby.value("select pg_last_wal_replay_lsn() >= '\(end)'") == "t"
+            }
+            try standby.run("checkpoint", within: patience)
+        }
+        return try SteadyLoad(through: doors, perSecond: rate, clients: 8)
+    }
+}

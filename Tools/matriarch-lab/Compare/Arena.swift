@@ -1,0 +1,130 @@
+import Lab
+
+/// One product's running cluster with its clients, struck by one fault after the other.
+final class Arena {
+    /// For writes to return, and then for full strength.
+    static let patience: Duration = .seconds(120)
+    /// Clients write for so long before each fault, and before a lost machine returns.
+    private static let prelude: Duration = .seconds(3)
+
+    private let product: Product
+    private let version: String
+    private let cluster: any Contestant
+    private var pgbench: SteadyLoad?
+    /// Kept open, since logins ten times a second would take the processor from what is measured.
+    private var sessions: [Door: Session] = [:]
+
+    var load: Compare.Load { pgbench == nil ? .idle : .pgbench }
+
+    init(_ product: Product) throws {
+        (self.product, version, cluster) = (product, try product.version(), try product.start())
+        try Writer.prepare(cluster.doors[try demandFullStrength()])
+    }
+
+    deinit { pgbench?.stop() }
+
+    /// Starts pgbench unless it runs; it is never taken away again.
+    func put(under wanted: Compare.Load) throws {
+        guard wanted == .pgbench, pgbench == nil else { return }
+        pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.doors)
+    }
+
+    func suffer(_ fault: Compare.Fault) throws -> Results.Run {
+        let old = try demandFullStrength()
+        let writer = Writer(through: cluster.entrances, staysAtStandbys: cluster.entrances == cluster.doors)
+        try writer.start()
+        defer { writer.stop() }
+        try until("the writer writes", within: Arena.patience) { writer.count > 0 }
+        pause(Arena.prelude)
+        let start = try strike(fault, old)
+        let struck = Moment.current
+        let isReplaced = fault == .machine || fault == .isolated
+        func firstWrite() -> Writer.Acknowledged? {
+            writer.acknowledged.first {
+                $0.at > struck && !(isReplaced && $0.door == cluster.doors[old].node)
+            }
+        }
+        let isBack = happens { firstWrite() != nil }
+        var returned = start
+        if isReplaced {
+            pause(Arena.prelude)
+            returned = .current
+            if fault == .machine { try cluster.returnPower(old) } else { try cluster.heal(old) }
+        }
+        var primary: Int?
+        let mayReturn = product.rejoins || fault == .switchover || fault == .boot
+        let isWhole =
+            mayReturn
+            && happens {
+                primary = primaryAtFullStrength()
+                return primary != nil && (primary != old || !isReplaced && fault != .switchover)
+            }
+        let end = Moment.current
+        writer.stop()
+        let away = fault == .boot ? (firstWrite()?.at ?? end) - start : writer.longestGap(since: start).length
+        let last = cluster.doors.firstIndex { $0.node == firstWrite()?.door } ?? old
+        return Results.Run(
+            product: product.key, version: version, fault: fault, load: load, away: isBack ? away : nil,
+            fullStrength: isWhole ? end - returned : nil,
+            lost: try writer.lost(readingFrom: cluster.entrances[primary ?? last]).count)
+    }
+
+    /// - Returns: when the fault began. A boot begins when the power returns.
+    private func strike(_ fault: Compare.Fault, _ primary: Int) throws -> Moment {
+        var start = Moment.current
+        switch fault {
+        case .switchover: try cluster.switchOver(from: primary)
+        case .postmaster: try cluster.killPostmaster(primary)
+        case .machine: try cluster.losePower(primary)
+        case .isolated: try cluster.isolate(primary)
+        case .boot:
+            let all = 0..<cluster.machineCount
+            for machine in [primary] + all.filter({ $0 != primary }) { try cluster.losePower(machine) }
+            // The clients give up what they had sent, so that no timeout of theirs is measured.
+            for machine in all { try cluster.heal(machine) }
+            pause(Arena.prelude)
+            start = .current
+            for machine in all { try cluster.returnPower(machine) }
+        }
+        sessions = [:]
+        return start
+    }
+
+    private func happens(_ holds: () -> Bool) -> Bool {
+        let deadline = Moment.current + Arena.patience
+        while !holds() {
+            if .current > deadline { return false }
+            pause(.milliseconds(50))
+        }
+        return true
+    }
+
+    private func demandFullStrength() throws -> Int {
+        var primary: Int?
+        _ = happens {
+            primary = primaryAtFullStrength()
+            return primary != nil
+        }
+        if let primary { return primary }
+        throw LabError("\(product.name) has not reached full strength:\n\(cluster.lastWords)")
+    }
+
+    /// There is one primary. Both standbys have caught up with it, and count if its commits wait for any.
+    private func primaryAtFullStrength() -> Int? {
+        let question = """
+            select case when pg_is_in_recovery() then 'standby' else count(*)::text end
+            from pg_stat_replication where state = 'streaming' and flush_lsn is not null
+                and (sync_state <> 'async' or current_setting('synchronous_standby_names') = '')
+            """
+        let answers = cluster.doors.map { door -> String? in
+            sessions[door] = sessions[door] ?? (try? Session(door, within: .seconds(1)))
+            let answer = try? sessions[door]?.value(question, within: .seconds(1))
+            if answer == nil { sessions[door] = nil }
+            return answer
+        }
+        guard let primary = answers.firstIndex(of: "2"), answers.count(where: { $0 == "standby" }) == 2,
+            cluster.isReady(primary: primary)
+        else { return nil }
+        return primary
+    }
+}
