@@ -115,8 +115,9 @@ ON_POSTGRES = ("^PostgresTests", "^PlatformTests", "^ProxyTests")
 WAITING = (*ON_POSTGRES, "^PeersTests", "^HTTPTests", "^ControlTests")
 SIMULATOR = ("^SimulatorTests",)
 # Searches of the simulators that `make check` leaves out, and those that only the long tier runs.
-SWEEPS = ("AdversaryTests/", "HistoryTests/aHerdComesThrough")
+SWEEPS = ("AdversaryTests/",)
 LONG_SWEEPS = (
+    "HistoryTests/aHerdComesThrough",
     "AdversaryTests/norDoManyMore",
     "^SimulatorTests.ArchiveTests/aLoss",
     "OutlookTests/theNextLossEndsAsForetold",
