@@ -36,16 +36,22 @@ bool postgres_is_standby(const struct guard *guard) {
         && fstat(guard->postgres.signal_fd, &status) == 0 && status.st_nlink > 0;
 }
 
+/// Reads the beginning of /proc/PID/`name` as a string. False when the process is gone.
+static bool read_process_file(pid_t pid, const char *name, char *text, size_t size) {
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%d/%s", pid, name);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t count = fd < 0 ? -1 : read(fd, text, size - 1);
+    if (fd >= 0) close(fd);
+    if (count > 0) text[count] = 0;
+    return count > 0;
+}
+
 /// State letter and start time of a process from /proc/PID/stat.
 static char process_stat(pid_t pid, uint64_t *start_ticks) {
-    char path[64], text[1024], state = '?';
-    snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t count = fd < 0 ? -1 : read(fd, text, sizeof text - 1);
-    if (fd >= 0) close(fd);
+    char text[1024], state = '?';
     *start_ticks = 0;
-    if (count <= 0) return state;
-    text[count] = 0;
+    if (!read_process_file(pid, "stat", text, sizeof text)) return state;
     // The command in the second field may hold anything; it ends at the last parenthesis.
     char *rest = strrchr(text, ')');
     if (rest == NULL || rest[1] == 0) return state;
@@ -214,13 +220,8 @@ static void kill_family(pid_t pid) {
 
 /// Whether the process is a zombie, or has SIGKILL pending: the kernel ends it before it returns to user space.
 static bool is_doomed(pid_t pid) {
-    char path[64], text[4096];
-    snprintf(path, sizeof path, "/proc/%d/status", pid);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t count = fd < 0 ? -1 : read(fd, text, sizeof text - 1);
-    if (fd >= 0) close(fd);
-    if (count <= 0) return false;
-    text[count] = 0;
+    char text[4096];
+    if (!read_process_file(pid, "status", text, sizeof text)) return false;
     const char *pending = strstr(text, "\nShdPnd:");
     if (pending != NULL && (strtoull(pending + 8, NULL, 16) >> (SIGKILL - 1) & 1) != 0) return true;
     return strstr(text, "\nState:\tZ") != NULL && strstr(text, "\nThreads:\t1\n") != NULL;
