@@ -19,6 +19,7 @@ public final class BareMachine: Sendable {
     private let exported = Mutex<[String: String]>([:])
 
     private struct Service {
+        let program: String
         var words: [String]
         var process: ChildProcess?
 
@@ -86,8 +87,12 @@ public final class BareMachine: Sendable {
     }
 
     /// Starts a program that belongs to this machine: each return of the power starts it again.
-    public func serve(_ words: String...) throws {
-        try services.withLock { $0.append(Service(words: words, process: try spawn(words))) }
+    ///
+    /// - Parameter condition: a line of shell; the program starts once that succeeds.
+    public func serve(_ words: String..., after condition: String? = nil) throws {
+        let wait = condition.map { ["sh", "-c", "until \($0); do sleep 0.05; done; exec \"$@\"", "sh"] } ?? []
+        let all = wait + words
+        try services.withLock { $0.append(Service(program: words[0], words: all, process: try spawn(all))) }
     }
 
     private func spawn(_ words: [String]) throws -> ChildProcess {
@@ -111,12 +116,12 @@ public final class BareMachine: Sendable {
                 service.process?.exitIfEnded() != nil
             }
         }
-        services.withLock { $0.removeAll { $0.words[0].hasSuffix("/" + program) } }
+        services.withLock { $0.removeAll { $0.program.hasSuffix("/" + program) } }
     }
 
     private func withService(_ program: String, _ body: (inout Service) throws -> Void) throws {
         try services.withLock { services in
-            guard let index = services.firstIndex(where: { $0.words[0].hasSuffix("/" + program) }) else {
+            guard let index = services.firstIndex(where: { $0.program.hasSuffix("/" + program) }) else {
                 throw LabError("\(name) has no service \(program)")
             }
             try body(&services[index])

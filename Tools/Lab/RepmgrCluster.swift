@@ -40,9 +40,10 @@ public final class RepmgrCluster: Rival {
             if index == 0 { try found(on: machine) } else { try clone(to: machine) }
         }
         for machine in machines.all {
+            // repmgrd exits if its Postgres takes no connections yet.
             try machine.serve(
                 machine.postgresBin + "/repmgrd", "-f", machine.directory + "/repmgr.conf",
-                "--daemonize=false")
+                "--daemonize=false", after: "\(machine.postgresBin)/pg_isready -q -h \"$PWD\"")
         }
         if settings.hasSSH { try startSSH() }
     }

@@ -39,9 +39,11 @@ final class Arena {
         let start = try strike(fault, old)
         let struck = Moment.current
         let isReplaced = fault == .machine || fault == .isolated
+        // The backends of a killed postmaster go on committing for a moment.
+        let staysDown = isReplaced || fault == .postmaster && !product.rejoins
         func firstWrite() -> Writer.Acknowledged? {
             writer.acknowledged.first {
-                $0.at > struck && !(isReplaced && $0.door == cluster.doors[old].node)
+                $0.at > struck && !(staysDown && $0.door == cluster.doors[old].node)
             }
         }
         let isBack = happens { firstWrite() != nil }
