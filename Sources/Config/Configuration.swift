@@ -19,6 +19,9 @@ public struct Configuration: Hashable, Sendable {
     public var replicationCertificates = CertificateUse.off
     public var tls = Switch.on
     public var tlsNames: [String] = []
+    public var tuning = TuningMode.auto
+    /// In per cent; nil is off.
+    public var diskReadOnlyAt: Int? = 95
 
     // This node
     public var nodeName = ""
@@ -29,6 +32,8 @@ public struct Configuration: Hashable, Sendable {
     public var dataDirectory = "/var/lib/matriarch/postgres"
     /// Nil: pg_wal stays where it is.
     public var walDirectory: String?
+    /// In bytes; nil for all that the machine or the cgroup has.
+    public var tuningMemory: UInt64?
     /// Nil: the program is searched for.
     public var pgbackrestProgram: String?
     public var stateDirectory = "/var/lib/matriarch/state"
@@ -126,6 +131,10 @@ public enum SynchronousMode: String, Hashable, CaseIterable, Sendable {
 
 public enum Switch: String, Hashable, CaseIterable, Sendable {
     case off, on
+}
+
+public enum TuningMode: String, Hashable, CaseIterable, Sendable {
+    case auto, off
 }
 
 public enum CertificateUse: String, Hashable, CaseIterable, Sendable {

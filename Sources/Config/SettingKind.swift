@@ -68,6 +68,16 @@ extension SettingKind where Value == Int {
             print: { "\($0)" })
     }
 
+    static func percent(_ range: ClosedRange<Int>) -> Self {
+        let number = integer(range, allowed: "\(range.lowerBound)% … \(range.upperBound)%")
+        return SettingKind(
+            allowed: number.allowed,
+            parse: { (text) throws(Refusal) -> Int in
+                try number.parse(text.hasSuffix("%") ? text.dropLast().trimmed : text)
+            },
+            print: { "\($0)%" })
+    }
+
     static var port: Self { integer(1...65535) }
     static var portOrOff: Self { integer(0...65535, allowed: "1 … 65535, or 0 for none") }
 }

@@ -84,6 +84,21 @@ extension Setting {
                 members' addresses anyway.
                 """),
         Setting(
+            "tuning", \.tuning, .choice, in: .cluster, change: .shared,
+            help: """
+                'auto': each member fits Postgres' memory, WAL and worker settings to its machine. Any value \
+                that you set wins. A cluster that release 0.2 began, or that began with adopted data, has \
+                'off' until it is set.
+                """),
+        Setting(
+            "disk_read_only_at", \.diskReadOnlyAt, SettingKind<Int>.percent(30...99).orOff, in: .cluster,
+            change: .shared,
+            help: """
+                Applications' writes are refused once a disk with data or WAL is this full, and let in again \
+                5 points lower. An alarm comes 10 points before. A cluster that release 0.2 began has 'off' \
+                until it is set.
+                """),
+        Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
                 'require': WAL streaming and base backups use TLS only, and the client must present a \
@@ -143,6 +158,13 @@ extension Setting {
                 A directory for the WAL, usually on a disk of its own: pg_wal becomes a link to it, and \
                 stays one through clones and rewinds. On a node that has data the WAL is moved there before \
                 Postgres starts. Taking the setting out leaves the WAL where it is.
+                """),
+        Setting(
+            "tuning_memory", \.tuningMemory, SettingKind<UInt64>.size((128 << 20)...(1 << 46)).orUnset,
+            in: .node, change: .restart, example: "8GB",
+            help: """
+                The memory that `tuning` counts on, for a machine that runs more than this Postgres. When \
+                this is left out, that is all that the machine or the cgroup has.
                 """),
         Setting(
             "pgbackrest_program", \.pgbackrestProgram, SettingKind<String>.path.orUnset, in: .node,

@@ -7,7 +7,8 @@ extension CommandTable {
             id: .configShow, aliases: [], summary: "Show the cluster-wide settings.",
             details: """
                 Matriarch's own, then the Postgres settings made by `matriarch config set`, each with the
-                members whose value differs. All others are each member's own: `show all` in psql.
+                members whose value differs. Then the settings that `tuning` covers, as they are on this
+                member, each with its origin; --json leaves those out. For all others: `show all` in psql.
                 """,
             flags: [], isReadOnly: true, place: .agent, exits: asking),
         CommandEntry(

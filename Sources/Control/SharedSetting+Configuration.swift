@@ -14,6 +14,8 @@ extension SharedSetting {
         case .maximumLagOnFailover: change.maximumLagOnFailover = configuration.maximumLagOnFailover
         case .tls: change.tls = configuration.tls == .on
         case .tlsNames: change.tlsNames = configuration.tlsNames
+        case .tuning: change.tuning = configuration.tuning == .auto
+        case .diskReadOnlyAt: change.diskReadOnlyAt = configuration.diskReadOnlyAt ?? 0
         }
     }
 
@@ -25,6 +27,8 @@ extension SharedSetting {
         case .maximumLagOnFailover: settings.maximumLagOnFailover = configuration.maximumLagOnFailover
         case .tls: settings.wantsTLS = configuration.tls == .on
         case .tlsNames: settings.tlsNames = configuration.tlsNames
+        case .tuning: settings.wantsTuning = configuration.tuning == .auto
+        case .diskReadOnlyAt: settings.diskReadOnlyAt = configuration.diskReadOnlyAt
         }
     }
 
@@ -36,6 +40,8 @@ extension SharedSetting {
         case .maximumLagOnFailover: configuration.maximumLagOnFailover = document.maximumLagOnFailover
         case .tls: configuration.tls = document.security?.isTLSInForce == true ? .on : .off
         case .tlsNames: configuration.tlsNames = document.security?.tlsNames ?? []
+        case .tuning: configuration.tuning = document.isTuned ? .auto : .off
+        case .diskReadOnlyAt: configuration.diskReadOnlyAt = document.diskReadOnlyAt
         }
     }
 
@@ -46,7 +52,7 @@ extension SharedSetting {
             guard let lease = document.wantedLeaseMilliseconds else { return }
             configuration.leaseDuration = .milliseconds(lease)
         case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
-        case .synchronousMode, .maximumLagOnFailover, .tlsNames: break
+        case .synchronousMode, .maximumLagOnFailover, .tlsNames, .tuning, .diskReadOnlyAt: break
         }
     }
 }

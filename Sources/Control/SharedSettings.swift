@@ -9,6 +9,8 @@ public struct SharedSettingLine: Codable, Hashable, Sendable {
     public var becomes: String?
     /// A remark for each member that has another value or did not answer; nil when all have this one.
     public var remarks: [String]?
+    /// Where the value of the asked member comes from; nil for a value that the whole cluster shares.
+    public var origin: String?
 
     public init(key: String, value: String, becomes: String? = nil) {
         self.key = key

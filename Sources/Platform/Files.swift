@@ -152,10 +152,15 @@ public enum Files {
         public var total: UInt64
         /// What an ordinary user may still write.
         public var free: UInt64
+        /// What only root may still write.
+        public var reserved: UInt64
 
-        public init(total: UInt64, free: UInt64) {
+        public var used: UInt64 { total - min(total, free + reserved) }
+
+        public init(total: UInt64, free: UInt64, reserved: UInt64 = 0) {
             self.total = total
             self.free = free
+            self.reserved = reserved
         }
     }
 
@@ -164,7 +169,9 @@ public enum Files {
         var status = statvfs()
         try system("statvfs", path) { statvfs(path, &status) }
         let block = UInt64(status.f_frsize)
-        return Space(total: UInt64(status.f_blocks) * block, free: UInt64(status.f_bavail) * block)
+        let (free, available) = (UInt64(status.f_bfree) * block, UInt64(status.f_bavail) * block)
+        return Space(
+            total: UInt64(status.f_blocks) * block, free: available, reserved: free - min(free, available))
     }
 
     /// The directory that holds `path`: "." when there is no slash.

@@ -27,6 +27,7 @@ public struct Node: Sendable {
     var postgres = LocalPostgres()
     var peers: PeerTable
     var health = Health()
+    var space = DiskSpace()
 
     // What is under way.
     var jobs = Jobs()
@@ -148,7 +149,9 @@ public struct Node: Sendable {
         case .guardLost: guardLost()
         case .postgresReported(let report): postgresReported(report)
         case .writeProbed(let began): health.writes.probed(began: began)
-        case .healthReported(let report): health.reported(report)
+        case .healthReported(let report):
+            health.reported(report)
+            space.measured(report.disk, at: now)
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text): orderProgressed(job, text)
         case .postgresNoted(let job, let text): orderNoted(job, text)
@@ -182,6 +185,7 @@ public struct Node: Sendable {
             watchRelays()
             watchCascades()
             watchPrimaryFaults()
+            watchDiskSpace()
             answerFreeze()
             reportFitness()
             if !perform(decide()) { return }
@@ -358,7 +362,8 @@ public struct Node: Sendable {
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
-        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive: break
+        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom:
+            break
         }
         // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
         if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
@@ -398,6 +403,7 @@ public struct Node: Sendable {
             if outcome.hasLostHold { recordLostHold() }
         case .archive: concludeArchiveRound(outcome)
         case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
+        case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
         case .initialize: break
         }
     }

@@ -14,6 +14,8 @@ extension Rule {
         // Bootstrap, and nodes or data that do not belong to the cluster.
         noCluster, removed, notAMember, unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit,
         foundValid, foundWait, foundingLeftover, foreignData,
+        // Primaries and standbys look after a disk that fills.
+        makeRoom,
         // The primary on record keeps its role or takes it up again.
         awaitCommit, pauseOver, resume, reopen, spentEpoch, killUnarmed, arm, awaitLease, leaseRunsOut,
         awaitDoors, startPrimary, awaitPrimary,
@@ -24,9 +26,9 @@ extension Rule {
         switchoverAwaitCheckpoint, switchoverListSlots, switchoverWouldLoseSlots, lendVote,
         switchoverAwaitTarget, switchoverClose, switchoverStop, switchoverStopped, switchoverRelease,
         // The open primary maintains members, voters and slots.
-        intentPrimary, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance, shrinkVoters,
-        removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays, changeCascades,
-        mendSlots,
+        intentPrimary, limitWrites, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance,
+        shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
+        changeCascades, mendSlots,
         noteCertificates, stepTLS, retireKeys, retirePasswords, tendArchive, primary,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,

@@ -24,7 +24,7 @@ extension RealPostgres {
 
                 try session.run("alter system reset all")
                 try herd.until("all members have the cluster's", within: Arena.patience) {
-                    try primary.order("config", "show").output.contains("cp %p /backup\n")
+                    try primary.order("config", "show").output.contains(#/cp %p \/backup +cluster\n/#)
                 }
                 #expect(try !primary.command("doctor").output.contains("archive_"))
                 try primary.order("config", "reset", "archive_command")
@@ -67,7 +67,7 @@ extension RealPostgres {
                 let primary = try herd.primary()
                 let broken = try primary.command("config", "set", "app.note=a\nwork_mem=77MB")
                 #expect(broken.status == 64 && broken.error.contains("line break"), "\(broken.error)")
-                #expect(try !primary.order("config", "show").output.contains("work_mem"))
+                #expect(try !primary.order("config", "show", "--json").output.contains("work_mem"))
                 // The accent makes one character with the quote before it.
                 let value = "it'\u{301}s \\n = '#'"
                 try primary.order("config", "set", "app.note=\(value)")

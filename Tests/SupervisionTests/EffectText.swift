@@ -99,11 +99,15 @@ enum EffectText {
                 + " siblings \(names(plan.siblings.map(\.member)))"
         case .tendSlots(let care): text(care)
         case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
+        case .makeRoom(let plan):
+            "make room on \(plan.path)" + (plan.checkpoints ? ", checkpoint" : "")
+                + (plan.onlyWriter.map { ", only \($0) writes" } ?? "")
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"
                 + " slots \(configuration.slots.map { String($0.dropFirst(10).prefix(1)) })"
-                + standbys(configuration)
+                + standbys(configuration) + (configuration.isReadOnly ? ", read-only" : "")
+                + (configuration.savesSpace ? ", saving space" : "")
         }
     }
 
@@ -178,6 +182,7 @@ enum EffectText {
         if let pause = document.pause {
             words.append("paused" + (pause.milliseconds.map { " for \($0) ms" } ?? ""))
         }
+        if let disk = document.fullDisk { words.append("read-only for \(disk.member)") }
         if !document.relays.isEmpty { words.append("relayed by \(names(document.relays))") }
         if let wish = document.switchover { words.append("switchover \(wish.from)→\(wish.target)") }
         if let loan = document.loan { words.append("vote lent to \(loan.target) by \(names(loan.before))") }

@@ -170,6 +170,9 @@ extension Stage {
             storageSilence: try command["disk"].map(words.duration) ?? .zero,
             storageError: command["error"].map(spaced), advice: command["advice"].map(spaced))
         report.walFreeBytes = try words.optional("free").map { (megabytes: UInt64) in megabytes << 20 }
+        report.disk = try words.optional("full").map { (percent: UInt64) in
+            DiskUse(path: "/data", usedBytes: percent << 30, freeBytes: (100 - percent) << 30)
+        }
         feed(.healthReported(report))
     }
 
@@ -178,7 +181,8 @@ extension Stage {
     private func finish(_ command: ScriptCommand) throws {
         let wanted = command.has("background")
         let isMeant: (OrderKind) -> Bool = {
-            command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
+            if command.has("room") { return $0 == .makeRoom }
+            return command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
         }
         guard let place = orders.firstIndex(where: { isMeant($0.order.kind) }) else {
             throw ScriptError(place: command.place, problem: "no such order is running")
@@ -207,6 +211,7 @@ extension Stage {
         tellGuardOfProcess(after: order, didFail: didFail)
         var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
+        outcome.diskSurvey = command["survey"].map(spaced)
         pending.append(.postgresFinished(job, outcome))
         feed(.tick)
     }
@@ -239,7 +244,7 @@ extension Stage {
         case .promote: postgres.state = .primary
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
-        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive: break
+        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom: break
         }
     }
 
@@ -441,6 +446,7 @@ extension Stage {
         change.leaseMilliseconds = try command["lease"].map(Words(command).duration)?.milliseconds
         change.mode = command["become"].flatMap(Durability.Mode.init(rawValue:))
         change.maximumLagOnFailover = try Words(command).optional("far")
+        change.diskReadOnlyAt = try Words(command).optional("disk-limit")
         change.tls = command["tls"].map { $0 == "on" }
         if let setting = command["set"]?.split(separator: ":").map(String.init) {
             change.set = [PostgresSetting(setting[0], setting[1])]

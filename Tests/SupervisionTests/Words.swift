@@ -114,6 +114,7 @@ struct Words {
         }
         for member in names("leaving") ?? [] { document = document.changing(member) { $0.isLeaving = true } }
         document.maximumLagOnFailover = try optional("lag") ?? document.maximumLagOnFailover
+        document.diskReadOnlyAt = try optional("disk-limit") ?? document.diskReadOnlyAt
         try change(&document.durability)
         return document
     }
@@ -303,6 +304,7 @@ struct Words {
         report.heardSlots = command["heard-slots"].flatMap { UInt64($0) }
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil
         report.replayed = try command["replayed"].map(position)?.lsn
+        report.diskPercent = try optional("full")
         return report
     }
 }

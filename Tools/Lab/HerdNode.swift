@@ -123,10 +123,20 @@ public final class HerdNode: Sendable {
                 if let agent, agent.exitIfEnded() == nil { throw LabError("\(name)'s agent runs already") }
                 agent = try ChildProcess.spawn(
                     executable: try Tool.path(words[0]), arguments: Array(words.dropFirst()),
-                    environment: Tool.variables([Processes.marker: directory + "/"]),
+                    environment: Tool.variables(variables),
                     workingDirectory: "/", standardOutput: .descriptor(log), standardError: .descriptor(log))
             }
         }
+    }
+
+    /// Many nodes share this machine, so each is tuned as a small one unless its settings say otherwise. A
+    /// variable does that, because release 0.2 refuses a key in the file that it does not know.
+    private var variables: [String: String] {
+        var variables = [Processes.marker: directory + "/"]
+        if readText(configurationPath)?.contains("tuning_memory") != true {
+            variables["MATRIARCH_TUNING_MEMORY"] = "512MB"
+        }
+        return variables
     }
 
     /// SIGTERM: the node hands over, stops Postgres and ends.

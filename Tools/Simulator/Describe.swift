@@ -140,6 +140,7 @@ enum Describe {
         case .tendSlots: "tend slots"
         case .fetchSlots: "fetch slots"
         case .checkpoint: "checkpoint"
+        case .makeRoom: "make room"
         case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
         }
     }

@@ -84,7 +84,7 @@ final class OrderLane {
         case .rewind(let plan): rewind(plan, job, done)
         case .configure(let configuration): configure(configuration, done)
         case .checkpoint: checkpoint(done)
-        case .fetchSlots: after(.milliseconds(2)) { done(.done) }
+        case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
         case .tendSlots(let care):
             after(.milliseconds(2)) { [self] in
                 postgres.tend(care.archiveHold)

@@ -112,6 +112,7 @@ struct ManagedSettings {
         /// The timeout of a walsender or walreceiver that hears nothing.
         let timeout: String
         let slotLimit: String
+        var keptMegabytes = ManagedSettings.keptMegabytes
     }
 
     /// Settings in our file, which a reload brings into force.
@@ -121,7 +122,7 @@ struct ManagedSettings {
         Entry("wal_sender_timeout") { $0.timeout },
         Entry("wal_receiver_timeout") { $0.timeout },
         Entry("wal_receiver_status_interval", "1s"),
-        Entry("wal_keep_size", "\(keptMegabytes)MB"),
+        Entry("wal_keep_size") { "\($0.keptMegabytes)MB" },
         // The locks of a client whose machine is lost would stay for two hours.
         Entry("tcp_keepalives_idle", "30"),
         Entry("tcp_keepalives_interval", "10"),
@@ -132,10 +133,11 @@ struct ManagedSettings {
 
     /// The lines of our file.
     private func values(
-        _ configuration: ManagedConfiguration, _ level: CommitLevel
+        _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: Tuning?
     ) throws -> [(String, String)] {
-        let terms = try terms(
+        var terms = try terms(
             syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), lease: configuration.lease)
+        if let tuning { terms.keptMegabytes = min(terms.keptMegabytes, tuning.keptMegabytes) }
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
@@ -197,7 +199,9 @@ struct ManagedSettings {
         var text = "# Written by matriarchd; changes are lost.\n"
         text += CopyOrigin.secretLine(configuration, instance)
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
-        for (key, value) in try values(configuration, level) { text += "\(key) = '\(value)'\n" }
+        let tuning = try TuningFile(instance: instance).tuning(for: configuration)
+        for (key, value) in try values(configuration, level, tuning) { text += "\(key) = '\(value)'\n" }
+        if configuration.isReadOnly { text += "\(WriteBar.setting) = on\n" }
         text += try ArchiveSettings.prepare(configuration, instance)
         let stage = configuration.security?.tls ?? .off
         text += instance.replicationTLS(at: stage)?.includeLine ?? ""
@@ -209,8 +213,9 @@ struct ManagedSettings {
         let own = try Files.replaceIfDifferent(file, text)
         if configuration.backup != nil { try provideIdleCommand() }
         let included = try include()
+        let tuned = try TuningFile(instance: instance).write(tuning)
         let access = try SpareLogin.excluded { try AccessRules.write(configuration, instance) }
-        return shared || own || included || access
+        return shared || own || included || tuned || access
     }
 
     /// Puts our line at the end of postgresql.conf, where it wins over all before it.

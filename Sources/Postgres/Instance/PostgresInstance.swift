@@ -7,6 +7,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var binDirectory: String
     /// Where `pg_wal` lies, when the operator wants it on a disk of its own.
     public var walDirectory: String?
+    /// The value of `tuning_memory`, in bytes.
+    public var tuningMemory: UInt64?
     /// This directory holds the gate's service file and the password file of a running clone or rewind, both
     /// with mode 0600.
     public var runtimeDirectory: String

@@ -18,6 +18,7 @@ public struct ReleasedData {
         ManagedSettings.fileName, ClusterSettingsFile.name, ClusterSettingsFile.provenName,
         "matriarch_upstream.conf", SlotRecord.fileName, SettingOverrides.fileName, "matriarch_ident.conf",
         "matriarch_hba.conf", "matriarch.founding", "matriarch.adopted", KeptSettings.fileName,
+        TuningFile.name,
     ]
 
     public init(_ member: ReleasedMember) { self.member = member }

@@ -22,6 +22,7 @@ struct ReleasedSettings {
         let last = all.indices.filter { index in !all[(index + 1)...].contains { $0.key == all[index].key } }
         let own = try lines(of: "postgresql.conf")
             .filter { $0.name != "include" || $0.value != ManagedSettings.fileName }
+            .flatMap { TuningFile.isIncluded(by: $0) ? try lines(of: TuningFile.name) : [$0] }
             .commentingOut(Set(all.map(\.key) + ["primary_conninfo", "primary_slot_name"]))
         let added = last.map { SettingLine(all[$0].key, all[$0].value) }
         return SettingLine.text(of: own + [SettingLine([]), SettingLine(comment: Self.heading)] + added)
@@ -46,7 +47,7 @@ struct ReleasedSettings {
         var all = try shared()
         // A standby had this level for the case of a promotion that nobody ordered.
         all += try entries(in: ManagedSettings.fileName).filter {
-            $0.key != "synchronous_commit" || !names.isEmpty
+            ($0.key != "synchronous_commit" || !names.isEmpty) && $0.key != WriteBar.setting
         }
         if member.staysPrimary { all += try entries(in: SettingOverrides.fileName) }
         for argument in try ManagedSettings(instance: instance).arguments {

@@ -17,6 +17,7 @@ extension OperationContext {
         var outcome = PostgresOutcome(
             result: result, report: Self.report(by: statusQuery), slots: found.slots)
         (outcome.archive, outcome.hasLostHold) = (found.archive, found.hasLostHold)
+        outcome.diskSurvey = found.diskSurvey
         return outcome
     }
 
@@ -25,6 +26,7 @@ extension OperationContext {
         var slots: SlotReport?
         var archive: ArchiveOutcome?
         var hasLostHold = false
+        var diskSurvey: String?
     }
 
     private func perform(_ order: PostgresOrder, _ found: inout Findings) throws -> PostgresOutcome.Result {
@@ -46,6 +48,7 @@ extension OperationContext {
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
+        case .makeRoom(let plan): try MakeRoom(plan: plan).run(in: self, survey: &found.diskSurvey)
         }
         return .done
     }

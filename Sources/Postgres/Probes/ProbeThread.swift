@@ -12,12 +12,14 @@ final class ProbeThread<Finding: Sendable>: Sendable {
     }
 
     private let interval: Duration
+    private let wantedInterval: Duration
     private let state: Mutex<State>
     /// A push to this queue ends the wait between probes.
     private let bell: MessageQueue<Bool>
 
-    init(every interval: Duration, _ finding: Finding) throws(SystemError) {
+    init(every interval: Duration, whileWanted: Duration? = nil, _ finding: Finding) throws(SystemError) {
         self.interval = interval
+        wantedInterval = whileWanted ?? interval
         state = Mutex(State(finding: finding))
         bell = try MessageQueue(capacity: 1)
     }
@@ -36,7 +38,7 @@ final class ProbeThread<Finding: Sendable>: Sendable {
                     return (state.isStopped, state.isWanted, state.finding)
                 }
                 if isStopped { return }
-                let next = Deadline.after(interval)
+                let next = Deadline.after(isWanted ? wantedInterval : interval)
                 let found = probe(isWanted, before)
                 state.withLock { state in
                     state.finding = found

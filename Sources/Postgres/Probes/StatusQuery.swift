@@ -19,6 +19,7 @@ final class StatusQuery {
     private var version: String?
     private let settings = SettingsWatch()
     private var tls: TLSWatch
+    private var tuning = TuningWatch()
     private var replayWatch = ReplayWatch()
     /// Whether the last query found a primary with work for `PrimaryUpkeep`.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
@@ -216,7 +217,8 @@ final class StatusQuery {
         report.standbyCapacity = found.standbyCapacity
         report.archives = found.archives && !facts.isRecovering
         report.isBelowRequirements = found.unmet != nil
-        report.hasDrifted = tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted
+        report.hasDrifted =
+            tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)
         let pause =
             occasion.replay == "paused"
             ? PostgresReport.keptBehind + "paused (pg_wal_replay_resume())" : nil

@@ -29,6 +29,7 @@ final class DocumentView: Sendable {
     /// A member is tagged `replicatefrom`, or still streams as such a tag said.
     let hasCascades: Bool
     let isReleased: Bool
+    let diskLimit: Int?
 
     init(_ hard: HardState<ClusterDocument>, for me: MemberID, _ instance: Instance) {
         let document = hard.committed?.document
@@ -57,6 +58,7 @@ final class DocumentView: Sendable {
         hasCascades =
             document.map { !$0.cascades.isEmpty || $0.members.contains { $0.replicatesFrom != nil } } ?? false
         isReleased = document?.isReleased ?? false
+        diskLimit = document?.diskReadOnlyAt
     }
 
     /// Whether the committed document differs from the one that this view was computed from.
@@ -81,6 +83,7 @@ extension ClusterDocument {
         configuration.memberNames = members.map(\.id.name)
         configuration.settings = postgresSettings
         configuration.backup = backup
+        (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)
         (configuration.clusterID, configuration.security) = (clusterID, security)
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)
         return configuration

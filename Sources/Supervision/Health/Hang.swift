@@ -67,6 +67,7 @@ extension Node {
 
     /// A lesser problem of this member: low disk space, a misconfiguration, or refused settings.
     var healthWarning: String? {
+        if let diskWarning { return diskWarning }
         if let report = health.report, report.isSpaceScarce { return scarcity(report) }
         return freshHealth?.advice ?? settingsRefusal
     }

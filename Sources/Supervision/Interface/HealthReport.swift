@@ -18,6 +18,8 @@ public struct HealthReport: Hashable, Codable, Sendable {
     /// The free space on the WAL disk; nil when unknown.
     public var walFreeBytes: UInt64?
     public var walSegmentBytes: UInt64
+    /// The fullest of the disks with the data, the WAL and the tablespaces; nil when unknown.
+    public var disk: DiskUse?
 
     public init(
         takenAt: Instant, connectionSilence: Duration = .zero, storageSilence: Duration = .zero,

@@ -41,10 +41,12 @@ public struct NodeSettings: Hashable, Sendable {
     public var unfitForQuorum: String?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
-    /// Used only to bootstrap a cluster, like the next two.
+    /// Used only to bootstrap a cluster, like the next four.
     public var wantsTLS = false
     public var isTLSByDefault = false
     public var tlsNames: [String] = []
+    public var wantsTuning = false
+    public var diskReadOnlyAt: Int?
     /// The access rules of adopted data, with which a cluster that this node bootstraps begins.
     public var adoptedAccess: AccessPolicy?
 

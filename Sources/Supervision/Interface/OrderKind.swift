@@ -14,6 +14,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case fetchSlots = "fetch-slots"
     case checkpoint
     case archive
+    case makeRoom = "make-room"
 
     /// Each lane runs one order at a time, beside those of the other lanes.
     public enum Lane: Sendable {
@@ -30,7 +31,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
-        case .checkpoint: .checkpoint
+        case .checkpoint, .makeRoom: .checkpoint
         case .archive: .archive
         }
     }
@@ -52,6 +53,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .fetchSlots: "copying the logical slots"
         case .checkpoint: "running a checkpoint"
         case .archive: "archiving WAL"
+        case .makeRoom: "freeing disk space"
         }
     }
 }
@@ -73,6 +75,7 @@ extension PostgresOrder {
         case .fetchSlots: .fetchSlots
         case .checkpoint: .checkpoint
         case .archive: .archive
+        case .makeRoom: .makeRoom
         }
     }
 
@@ -84,7 +87,7 @@ extension PostgresOrder {
         case .clone(let plan): plan.source
         case .rewind(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint, .archive:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom:
             nil
         }
     }

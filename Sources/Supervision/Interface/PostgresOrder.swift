@@ -41,6 +41,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case checkpoint(successor: String? = nil)
     /// On the primary: archive what former primaries have left, and find how far the archive is complete.
     case archive(ArchivePlan)
+    /// Free the disk space that the agent can do without, and find what takes the rest.
+    case makeRoom(RoomPlan)
 }
 
 /// Where a standby streams from.
@@ -183,6 +185,11 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var clusterID = ""
     public var security: Security?
     public var backup: BackupPolicy?
+    public var isTuned = false
+    /// Applications' transactions are read-only, because a disk is nearly full.
+    public var isReadOnly = false
+    /// This member keeps as little WAL as it can.
+    public var savesSpace = false
 
     public init(
         synchronousStandbys: SynchronousStandbys, memberAddresses: [String], slots: [String],
@@ -229,6 +236,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var archive: ArchiveOutcome?
     /// After `tendSlots`: Postgres had given up WAL that was held for the archive.
     public var hasLostHold = false
+    /// After `makeRoom`: what takes the disk space and what grows, for people.
+    public var diskSurvey: String?
 
     public init(result: Result, report: PostgresReport, slots: SlotReport? = nil) {
         self.result = result

@@ -45,6 +45,10 @@ public struct ClusterDocument: RegisterDocument {
         var scheduled: [ScheduledCommand]?
         /// Nil until an operator releases the cluster.
         var isReleased: Bool?
+        /// Nil while `tuning` is off.
+        var isTuned: Bool?
+        var diskReadOnlyAt: Int?
+        var fullDisk: FullDisk?
 
         private enum CodingKeys: String, CodingKey {
             case clusterID = "clusterID"
@@ -78,6 +82,9 @@ public struct ClusterDocument: RegisterDocument {
             case cascades = "cascades"
             case scheduled = "scheduled"
             case isReleased = "isReleased"
+            case isTuned = "isTuned"
+            case diskReadOnlyAt = "diskReadOnlyAt"
+            case fullDisk = "fullDisk"
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -229,6 +236,21 @@ public struct ClusterDocument: RegisterDocument {
     public var isReleased: Bool {
         get { cell[0].isReleased ?? false }
         set { cell[0].isReleased = newValue ? true : nil }
+    }
+    /// Each member fits Postgres' settings to its machine.
+    public var isTuned: Bool {
+        get { cell[0].isTuned ?? false }
+        set { cell[0].isTuned = newValue ? true : nil }
+    }
+    /// In per cent; nil is off.
+    public var diskReadOnlyAt: Int? {
+        get { cell[0].diskReadOnlyAt }
+        set { cell[0].diskReadOnlyAt = newValue }
+    }
+    /// Set while applications' writes are refused for lack of disk space.
+    public var fullDisk: FullDisk? {
+        get { cell[0].fullDisk }
+        set { cell[0].fullDisk = newValue }
     }
 
     public var lease: Duration { .milliseconds(leaseMilliseconds) }

@@ -50,9 +50,11 @@ extension Node {
         postgres.wasPrimary || document?.members.contains { $0.id != me && $0.kind == .data } == false
     }
 
-    /// What Postgres should be configured with, by the committed document.
+    /// What Postgres should be configured with, by the committed document and the local disk.
     func managedConfiguration(asPrimary: Bool) -> ManagedConfiguration? {
-        asPrimary ? view.asPrimary : view.asStandby
+        var configuration = asPrimary ? view.asPrimary : view.asStandby
+        configuration?.savesSpace = space.isSaving
+        return configuration
     }
 
     /// Clients may connect: roles, slots and pg_hba are in force in this term.

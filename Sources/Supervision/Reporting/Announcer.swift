@@ -10,11 +10,13 @@ struct Announcer: Sendable {
         var dataState: DataState
         var unfit: String?
         var leader: MemberID
+        /// Only while the disk is filling.
+        var diskPercent: Int?
     }
 
     /// Conditions for which one event says that they began, and for some another that they ended.
     enum Alarm: UInt8 {
-        case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused
+        case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused, diskFilling, diskReadOnly
 
         fileprivate var bit: UInt8 { 1 << rawValue }
     }

@@ -7,6 +7,7 @@ extension Node {
         noteFollowing()
         watchWrites()
         watchHealth()
+        tellOfDiskSpace()
         watchStream()
         alarmOnUnusableData()
         watchFailures()
@@ -24,7 +25,8 @@ extension Node {
         guard let leader = raft.leader, leader != me, isInCluster else { return }
         let news = Announcer.News(
             state: memberState, role: memberRole, streaming: isStreaming, dataState: store.data.state,
-            unfit: unfitToTakeOver, leader: leader)
+            unfit: unfitToTakeOver, leader: leader,
+            diskPercent: space.isFilling ? health.report?.disk?.percent : nil)
         guard announcer.changed(news: news) else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.report = ownReport()

@@ -54,6 +54,8 @@ public struct Checks: Hashable, Sendable {
     /// What blocks the member, as text.
     public var reason: String?
     public var sample: CheckSample?
+    /// Set while applications' writes are refused for lack of disk space.
+    public var fullDisk: FullDisk?
 
     public init() {}
 
@@ -108,6 +110,7 @@ public struct Checks: Hashable, Sendable {
     }
 
     private func transactions(at now: Instant) -> CheckLine {
+        if let fullDisk { return CheckLine("transactions", "read-only: \(fullDisk)", isPassing: false) }
         if isWritable(at: now) { return CheckLine("transactions", "read/write") }
         let why = reason ?? "its lease has expired, or no write has committed lately"
         return CheckLine("transactions", "no writes: \(why)", isPassing: false)
@@ -134,6 +137,7 @@ extension Node {
         if isStreaming { checks.upstream = postgres.report?.streamingFrom.map(Node.host) ?? "the primary" }
         checks.reason = graveError ?? healthWarning ?? writesStandStill ?? decision.reason
         checks.sample = health.sample
+        checks.fullDisk = document?.fullDisk
         return checks
     }
 

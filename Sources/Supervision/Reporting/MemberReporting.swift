@@ -36,6 +36,7 @@ extension Node {
         report.primaryFault = health.primaryFault
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes
+        report.diskPercent = health.report?.disk?.percent
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
         if let job = jobs.foreground, job.order.kind == .clone,
             job.progress?.hasPrefix(ClonePlan.waiting) != true

@@ -23,6 +23,7 @@ extension Node {
         report.pausedMillisecondsLeft = pauseLeft?.milliseconds
         report.overrides = document.overrides
         report.scheduled = document.scheduled
+        report.readOnly = document.fullDisk
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
         report.security = securityStatus(document)
@@ -102,6 +103,7 @@ extension Node {
         line.reason = heard.report.reason
         line.pendingSettings = heard.report.pendingRestart ?? []
         line.walFreeBytes = heard.report.walFreeBytes
+        line.diskPercent = heard.report.diskPercent
         line.unprotectedSlots = heard.report.unprotectedSlots ?? []
         line.wantedRegion = heard.report.wantedRegion
         line.pendingRestart = !line.pendingSettings.isEmpty

@@ -64,6 +64,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var wantedRegion: String?
         /// Free bytes on the file system of the member's WAL.
         public var walFreeBytes: UInt64?
+        /// How full the fullest of the member's disks is.
+        public var diskPercent: Int?
         /// Logical slots of the primary that would be lost if this member took over now.
         public var unprotectedSlots: [String] = []
 
@@ -79,6 +81,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
             case pendingRestart = "pending_restart"
             case pendingSettings = "pending_settings"
             case walFreeBytes = "wal_free_bytes"
+            case diskPercent = "disk_used_percent"
             case unprotectedSlots = "unprotected_slots"
             case wantedRegion = "wanted_region"
         }
@@ -133,6 +136,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var backup: BackupStatus?
     /// Switchovers and restarts that wait for their time, the earliest first.
     public var scheduled: [ScheduledCommand]?
+    /// Set while applications' writes are refused for lack of disk space.
+    public var readOnly: FullDisk?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
@@ -143,6 +148,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case switchoverTo = "switchover_to"
         case pausedMillisecondsLeft = "paused_ms_left"
         case blockages = "blocked_by"
+        case readOnly = "read_only"
     }
 
     public init(cluster: String, node: String) {
@@ -185,6 +191,7 @@ extension StatusReport {
         try keys.encode(archive, forKey: .archive)
         try keys.encode(backup, forKey: .backup)
         try keys.encode(scheduled ?? [], forKey: .scheduled)
+        try keys.encode(readOnly, forKey: .readOnly)
     }
 }
 
@@ -216,6 +223,7 @@ extension StatusReport.Line {
         try keys.encode(pendingSettings, forKey: .pendingSettings)
         try keys.encode(tags, forKey: .tags)
         try keys.encode(walFreeBytes, forKey: .walFreeBytes)
+        try keys.encode(diskPercent, forKey: .diskPercent)
         try keys.encode(unprotectedSlots, forKey: .unprotectedSlots)
         try keys.encode(upstream, forKey: .upstream)
         try keys.encode(wantedRegion, forKey: .wantedRegion)

@@ -23,6 +23,9 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     public var maximumLagOnFailover: UInt64?
     public var tls: Bool?
     public var tlsNames: [String]?
+    public var tuning: Bool?
+    /// In per cent; 0 turns it off.
+    public var diskReadOnlyAt: Int?
     /// Postgres settings to set on all members.
     public var set: [PostgresSetting] = []
     /// Postgres settings that go back to the values in each member's own files.
@@ -34,6 +37,8 @@ public struct SettingsChange: Hashable, Codable, Sendable {
         case maximumLagOnFailover = "maximumLagOnFailover"
         case tls = "tls"
         case tlsNames = "tlsNames"
+        case tuning = "tuning"
+        case diskReadOnlyAt = "diskReadOnlyAt"
         case set = "set"
         case reset = "reset"
     }

@@ -9,6 +9,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case maximumLagOnFailover = "maximum_lag_on_failover"
     case tls = "tls"
     case tlsNames = "tls_names"
+    case tuning = "tuning"
+    case diskReadOnlyAt = "disk_read_only_at"
 
     /// The name in the configuration file and in `matriarch config`.
     public var key: String { rawValue }
@@ -20,6 +22,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .maximumLagOnFailover: change.maximumLagOnFailover != nil
         case .tls: change.tls != nil
         case .tlsNames: change.tlsNames != nil
+        case .tuning: change.tuning != nil
+        case .diskReadOnlyAt: change.diskReadOnlyAt != nil
         }
     }
 
@@ -37,6 +41,9 @@ public enum SharedSetting: String, CaseIterable, Sendable {
             document.secure(freshKey: leader.freshKey) { ($0.wantsTLS, $0.isTLSByDefault) = (isOn, false) }
         case .tlsNames:
             document.secure(freshKey: leader.freshKey) { $0.tlsNames = change.tlsNames ?? $0.tlsNames }
+        case .tuning: document.isTuned = change.tuning ?? document.isTuned
+        case .diskReadOnlyAt:
+            if let limit = change.diskReadOnlyAt { document.diskReadOnlyAt = limit == 0 ? nil : limit }
         }
     }
 
@@ -48,6 +55,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .maximumLagOnFailover: "\(document.maximumLagOnFailover) bytes"
         case .tls: document.security?.wantsTLS == true ? "on" : "off"
         case .tlsNames: "'\(document.security?.tlsNames.joined(separator: ", ") ?? "")'"
+        case .tuning: document.isTuned ? "auto" : "off"
+        case .diskReadOnlyAt: document.diskReadOnlyAt.map { "\($0)%" } ?? "off"
         }
     }
 }

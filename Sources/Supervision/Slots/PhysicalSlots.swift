@@ -44,7 +44,7 @@ extension Node {
         guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil, !view.slots.isEmpty,
             now >= slots.nextRound, mayTry(.tendSlots)
         else { return false }
-        return rest >= Node.slotRound || isSlotRoundHasty
+        return rest >= Node.slotRound || isSlotRoundHasty || space.isSaving
     }
 
     private var slotOwners: [Member] {

@@ -75,8 +75,9 @@ struct ConfigCommand {
             return .refused
         }
         if conversation.invocation.wantsJSON {
-            StandardOutput.say(jsonOf: Dictionary(lines.map { ($0.key, $0.value) }) { $1 })
-            for line in lines {
+            let shared = lines.filter { $0.origin == nil }
+            StandardOutput.say(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
+            for line in shared {
                 for remark in line.remarks ?? [] {
                     Transcript.complain("warning: \(line.key): \(remark)\n")
                 }
@@ -85,9 +86,9 @@ struct ConfigCommand {
         }
         let rows = lines.map { line in
             let remark = line.becomes.map { "becomes \($0)" } ?? line.remarks?.joined(separator: "; ")
-            return [line.key, line.value + (remark.map { " (\($0))" } ?? "")]
+            return [line.key, line.value + (remark.map { " (\($0))" } ?? ""), line.origin ?? "cluster"]
         }
-        for line in TextTable.lines([["KEY", "VALUE"]] + rows) { StandardOutput.say(line + "\n") }
+        for line in TextTable.lines([["KEY", "VALUE", "ORIGIN"]] + rows) { StandardOutput.say(line + "\n") }
         return .done
     }
 }

@@ -95,7 +95,13 @@ struct StatusView {
         return screen.paint("PAUSED", .bad) + left + ": no automatic failover"
     }
 
-    private var warnings: [String] { regionWarnings + tooFewVoters + backups }
+    private var warnings: [String] { readOnly + regionWarnings + tooFewVoters + backups }
+
+    private var readOnly: [String] {
+        guard let disk = report.readOnly else { return [] }
+        let text = "\(disk), so applications' writes are refused until there is room (disk_read_only_at)"
+        return screen.hang(text, behind: screen.paint("Read-only: ", .bad))
+    }
 
     private var backups: [String] {
         (report.backupSummary.map { screen.hang("Backups \($0)", behind: "") } ?? [])

@@ -57,6 +57,10 @@ final class Inquiries {
         ask({ try $0.memberSettings(within: Inquiries.budget) }, done)
     }
 
+    func ownTunedSettings(_ done: @escaping ([TunedSetting]?) -> Void) {
+        ask({ try $0.tunedSettings(within: Inquiries.budget) }, done)
+    }
+
     func ownUnlogged(_ done: @escaping ([String]?) -> Void) {
         ask({ $0.unloggedWarnings(within: Inquiries.budget) }, done)
     }

@@ -61,8 +61,24 @@ final class SettingsHandler {
 
     // MARK: telling
 
-    /// The shared settings of the committed document, with remarks on members that have other values.
+    /// The shared settings, then this member's values of the other settings that tuning covers.
     func lines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
+        sharedLines(for: asker) { [inquiries] shared in
+            inquiries.ownTunedSettings { tuned in
+                let others = (tuned ?? []).filter { setting in !shared.contains { $0.key == setting.name } }
+                let own = others.map { setting in
+                    var line = SharedSettingLine(key: setting.name, value: setting.value)
+                    line.origin = setting.origin
+                    line.remarks = setting.running.map { ["\($0) until a restart"] }
+                    return line
+                }
+                done(shared + own)
+            }
+        }
+    }
+
+    /// The shared settings of the committed document, with remarks on members that have other values.
+    private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
         guard node.document?.postgresSettings.isEmpty == false else {
             return done(ownLines)
         }

@@ -64,6 +64,8 @@ struct LocalDifferences {
         if !configuration.isSet("primary_region") { cluster.primaryRegion = configuration.primaryRegion }
         // The default of tls is for new clusters. `doctor` tells an older cluster how to turn it on.
         if !configuration.isSet("tls") { cluster.tls = configuration.tls }
+        if !configuration.isSet("tuning") { cluster.tuning = configuration.tuning }
+        if !configuration.isSet("disk_read_only_at") { cluster.diskReadOnlyAt = configuration.diskReadOnlyAt }
         let values = configuration.changes(to: cluster).map { change in
             let place = "\(configuration.origin(of: change.key))"
             return

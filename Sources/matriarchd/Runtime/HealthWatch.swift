@@ -6,33 +6,39 @@ import Supervision
 /// Reads the probes each second on the control thread, because a probe that hangs can't report that itself.
 final class HealthWatch {
     private static let interval: Int64 = 1_000_000_000
-    /// While a probe is silent, so that `hang_timeout` is not overrun by a whole interval.
+    /// While a probe is silent, so that `hang_timeout` is not overrun by a whole interval, and while a disk
+    /// could fill within a few.
     private static let closeInterval: Int64 = 200_000_000
+    private static let tightBytes: UInt64 = 1 << 30
     /// An unchanged healthy state is reported once in this many intervals.
     private static let calmLooks = 10
 
     private let loop: EventLoop
     private let connection: ConnectionProbe
     private let storage: StorageProbe
+    private let space: SpaceProbe
     private let publish: (HealthReport) -> Void
     private var connectionSilence = Silence()
     private var storageSilence = Silence()
     private var untold = calmLooks
     private var wasCalm = true
+    private var toldPercent: Int?
 
     init(
-        loop: EventLoop, connection: ConnectionProbe, storage: StorageProbe,
+        loop: EventLoop, connection: ConnectionProbe, storage: StorageProbe, space: SpaceProbe,
         publish: @escaping (HealthReport) -> Void
     ) {
         self.loop = loop
         self.connection = connection
         self.storage = storage
+        self.space = space
         self.publish = publish
     }
 
     func start() throws(SystemError) {
         try connection.start()
         try storage.start()
+        try space.start()
         look()
     }
 
@@ -44,11 +50,14 @@ final class HealthWatch {
     private func look() {
         let report = report(at: Agent.now())
         let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
-        let interval = isSilent ? HealthWatch.closeInterval : HealthWatch.interval
+        let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
+        space.hurry(isTight)
+        let interval = isSilent || isTight ? HealthWatch.closeInterval : HealthWatch.interval
         loop.at(BootClock.now() + interval) { [weak self] in self?.look() }
         untold += 1
-        guard !report.isCalm || !wasCalm || untold >= HealthWatch.calmLooks else { return }
-        untold = 0
+        let isNews = !report.isCalm || !wasCalm || report.disk?.percent != toldPercent
+        guard isNews || untold >= HealthWatch.calmLooks else { return }
+        (untold, toldPercent) = (0, report.disk?.percent)
         wasCalm = report.isCalm
         publish(report)
     }
@@ -63,7 +72,7 @@ final class HealthWatch {
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice, walFreeBytes: disk.freeBytes)
-        report.damage = session.damage
+        (report.damage, report.disk) = (session.damage, space.fullest)
         if let bytes = disk.segmentBytes { report.walSegmentBytes = bytes }
         return report
     }

@@ -21,6 +21,8 @@ extension Configuration {
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         (settings.freshKey, settings.isTLSByDefault) = (SecureRandom.key(), !isSet("tls"))
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings) }
+        // Data that moves in runs with the settings that it had.
+        if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.wantsTuning = false }
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
             throw StartError("the access rules of the adopted data can't be used: \(error)")
         }

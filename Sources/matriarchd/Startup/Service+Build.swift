@@ -109,7 +109,7 @@ extension Service {
     {
         HealthWatch(
             loop: loop, connection: try ConnectionProbe(instance: instance),
-            storage: try StorageProbe(instance: instance)
+            storage: try StorageProbe(instance: instance), space: try SpaceProbe(instance: instance)
         ) { report in
             to.agent?.publisher.note(report)
             to.agent?.feed(.healthReported(report))

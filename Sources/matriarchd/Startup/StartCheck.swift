@@ -15,6 +15,7 @@ extension Configuration {
             port: postgresPort, listenAddresses: listenAddress,
             clusterName: clusterName, adminRole: adminRole)
         instance.walDirectory = walDirectory
+        instance.tuningMemory = tuningMemory
         instance.backupProgram = pgbackrestProgram
         instance.operatorRole = operatorRole
         instance.hasPooler = pgbouncerSocket != nil

@@ -37,6 +37,10 @@ struct Configure {
                 // Nothing depends on the functions, so clients do not wait for them.
                 Log.warning("the functions for applications are missing", [("error", "\(error)")])
             }
+            do { try WriteBar(context: context, session: session).bring(configuration) } catch {
+                // Reads and failovers must not wait for a lock on the operator's role.
+                context.note("disk_read_only_at is not applied to all roles and sessions: \(error)")
+            }
             return .secured(at: lsn)
         }
         try bringStandby(session, in: context)

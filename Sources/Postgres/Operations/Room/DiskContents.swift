@@ -1,0 +1,76 @@
+internal import Glibc
+internal import Platform
+
+/// What takes the space of one file system, at one moment.
+struct DiskContents {
+    enum Kind: String, CaseIterable {
+        case tables = "tables and indexes"
+        case wal = "WAL"
+        case temporary = "temporary files"
+        case kept = "kept old directories"
+        case other = "other files"
+    }
+
+    /// The files of a table or an index, by their numbers. The default tablespace is 0.
+    struct Relation: Hashable {
+        let tablespace: String
+        let database: String
+        let file: String
+    }
+
+    let takenAt = BootClock.now()
+    private(set) var bytes: [Kind: Int64] = [:]
+    private(set) var relations: [Relation: Int64] = [:]
+    /// The kept old directories that are on this file system.
+    private(set) var kept: [String] = []
+    private var device: dev_t?
+
+    /// Files come and go meanwhile, so one that can't be looked at counts among the other files.
+    init(of instance: PostgresInstance, onDiskOf path: String) {
+        device = Self.status(of: path + "/.")?.st_dev
+        addDatabases(in: instance.data("base"), tablespace: "0")
+        for space in Tablespace.linked(from: instance.dataDirectory) {
+            for name in Tablespace.contents(space.path, version: "\(instance.version.major)") {
+                addDatabases(in: "\(space.path)/\(name)", tablespace: space.oid)
+            }
+        }
+        bytes[.wal] = size(of: instance.data("pg_wal/."))
+        for directory in [instance.previousDirectory, instance.divergedDirectory] {
+            let size = size(of: directory)
+            bytes[.kept, default: 0] += size
+            if size > 0 { kept.append(directory) }
+        }
+        let used = Int64(clamping: (try? Files.space(at: path).used) ?? 0)
+        bytes[.other] = max(0, used - bytes.values.reduce(0, +))
+    }
+
+    private mutating func addDatabases(in directory: String, tablespace: String) {
+        for database in (try? Files.list(directory)) ?? [] {
+            let path = "\(directory)/\(database)"
+            guard database != "pgsql_tmp" else {
+                let size = size(of: path)
+                bytes[.temporary, default: 0] += size
+                continue
+            }
+            for name in (try? Files.list(path)) ?? [] {
+                let (size, file) = (size(of: "\(path)/\(name)"), String(name.prefix(while: \.isNumber)))
+                bytes[name.hasPrefix("t") ? .temporary : .tables, default: 0] += size
+                guard !file.isEmpty, size > 0 else { continue }
+                relations[Relation(tablespace: tablespace, database: database, file: file), default: 0] +=
+                    size
+            }
+        }
+    }
+
+    /// With all that is below it. No link is followed.
+    private func size(of path: String) -> Int64 {
+        guard let status = Self.status(of: path), status.st_dev == device else { return 0 }
+        let names = status.st_mode & S_IFMT == S_IFDIR ? (try? Files.list(path)) ?? [] : []
+        return names.reduce(Int64(status.st_blocks) * 512) { $0 + size(of: "\(path)/\($1)") }
+    }
+
+    private static func status(of path: String) -> stat? {
+        var status = stat()
+        return lstat(path, &status) == 0 ? status : nil
+    }
+}

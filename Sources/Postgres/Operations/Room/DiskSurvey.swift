@@ -1,0 +1,77 @@
+internal import Platform
+
+/// Says what takes a disk and what grows on it, from two looks.
+struct DiskSurvey {
+    let before: DiskContents
+    let now: DiskContents
+    let context: OperationContext
+    let session: Session
+
+    /// Anything smaller, in size or in growth, is left out.
+    private static let leastBytes: Int64 = 1 << 20
+
+    /// The kinds that grow come first, then the largest.
+    func text() throws -> String {
+        let kinds = DiskContents.Kind.allCases.map { kind in
+            let (size, grown) = (now.bytes[kind] ?? 0, (now.bytes[kind] ?? 0) - (before.bytes[kind] ?? 0))
+            return (kind: kind, grown: grown >= Self.leastBytes ? grown : 0, size: size)
+        }
+        let shown = kinds.filter { $0.size >= Self.leastBytes }
+            .sorted { ($0.grown, $0.size) > ($1.grown, $1.size) }
+        let parts = try shown.map { kind, grown, size in
+            let rate = Double(grown) * 60e9 / Double(max(now.takenAt - before.takenAt, 1))
+            let growth = grown == 0 ? "" : ", growing by \(Int64(rate) >> 20) MB a minute"
+            return "\(kind.rawValue) \(size >> 20) MB\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
+        }
+        return "It holds " + parts.joined(separator: "; ")
+    }
+
+    private func detail(_ kind: DiskContents.Kind) throws -> String? {
+        switch kind {
+        case .tables: try leadingRelation()
+        case .wal: try walHolder()
+        case .kept: now.kept.joined(separator: ", ")
+        case .temporary, .other: nil
+        }
+    }
+
+    /// The table or index that grows fastest, or else the largest.
+    private func leadingRelation() throws -> String? {
+        let all = now.relations.map { (key: $0, grown: $1 - (before.relations[$0] ?? 0), size: $1) }
+        guard let first = all.max(by: { ($0.grown, $0.size) < ($1.grown, $1.size) }),
+            let database = try session.query(
+                "select datname from pg_database where oid::text = $1 and datallowconn", [first.key.database],
+                until: context.deadline
+            ).value
+        else { return nil }
+        let there = try Session.open(
+            context.instance.localParameters, inOneOf: [database], until: context.deadline)
+        let name = try there.query(
+            """
+            select coalesce((select oid::regclass from pg_class where reltoastrelid = found), found)
+            from pg_filenode_relation($1::oid, $2::oid) found
+            """, [first.key.tablespace, first.key.file], until: context.deadline
+        ).value
+        let rank = first.grown > 0 ? "fastest" : "largest"
+        return "\(rank): \(name ?? "a new one") in database \(database), \(first.size >> 20) MB"
+    }
+
+    /// What keeps the most WAL from being removed, where that is more than two segments.
+    private func walHolder() throws -> String? {
+        let row = try session.query(
+            """
+            select holder, (bytes / 1048576)::bigint
+            from pg_size_bytes(current_setting('wal_segment_size')) segment, lateral (
+                select case when slot_name = $1 then 'the archive' else 'the slot ' || slot_name end as holder,
+                       case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
+                            else pg_current_wal_lsn() end - restart_lsn as bytes
+                from pg_replication_slots
+                union all
+                select 'the archive', count(*) * segment from pg_ls_archive_statusdir()
+                where name like '%.ready') held
+            where bytes > 2 * segment order by bytes desc limit 1
+            """, [ArchiveSlot.name], until: context.deadline
+        ).first
+        return row.map { "\($0[1] ?? "?") MB are held for \($0[0] ?? "?")" }
+    }
+}

@@ -1,0 +1,29 @@
+internal import Platform
+internal import Supervision
+
+/// One round of the care for a disk that fills (docs/operate/storage.md: When a disk fills).
+struct MakeRoom {
+    let plan: RoomPlan
+
+    /// The time between the two looks that show what grows.
+    private static let interval = Duration.seconds(2)
+    private static let checkpointTimeout = Duration.seconds(60)
+
+    /// - Parameter survey: set as soon as it is known, even if the rest fails.
+    func run(in context: OperationContext, survey: inout String?) throws {
+        let instance = context.instance
+        let session = try context.openSession()
+        if let role = plan.onlyWriter {
+            try WriteBar(context: context, session: session).endWriters(except: role)
+        }
+        // No clone is under way beside a Postgres that runs.
+        try Files.removeTree(instance.unfinishedDirectory)
+        if plan.isDataValid { DataDirectory.releasePrevious(instance) }
+        let before = DiskContents(of: instance, onDiskOf: plan.path)
+        Deadline.pause(Self.interval)
+        let now = DiskContents(of: instance, onDiskOf: plan.path)
+        survey = try DiskSurvey(before: before, now: now, context: context, session: session).text()
+        guard plan.checkpoints else { return }
+        _ = try session.query("checkpoint", until: Deadline.after(Self.checkpointTimeout))
+    }
+}

@@ -1,0 +1,140 @@
+public import Consensus
+
+// `disk_read_only_at`: each member warns of its own disk, and the primary refuses applications' writes
+// (protocol: A disk that fills).
+
+/// The disk that has reached `disk_read_only_at`. The keys are those of the status.
+public struct FullDisk: Hashable, Codable, Sendable, CustomStringConvertible {
+    public var member: MemberID
+    /// How full it was then.
+    public var percent: Int
+
+    private enum CodingKeys: String, CodingKey {
+        case member = "member"
+        case percent = "percent"
+    }
+
+    public var description: String { "a disk of \(member) became \(percent)% full" }
+}
+
+extension Rule {
+    static let makeRoom = Rule(
+        name: "make-room",
+        why: "A disk is filling: the agent frees what it can do without, and finds what grows.",
+        applies: { node in
+            node.space.isRoundDue(at: node.now) && node.jobs.checkpoint == nil
+                && (node.isOpen || node.isStreaming) && node.document?.switchover == nil
+        },
+        action: { node in
+            let applied = node.postgres.applied
+            let isBarred = applied?.isReadOnly == true && node.isOpen
+            return .order(
+                .makeRoom(
+                    RoomPlan(
+                        path: node.health.report?.disk?.path ?? "",
+                        isDataValid: node.store.data.state == .valid,
+                        checkpoints: applied?.savesSpace == true && node.space.isCheckpointDue(at: node.now),
+                        onlyWriter: isBarred ? applied?.credentials.operatorRole : nil)))
+        })
+
+    static let limitWrites = Rule(
+        name: "limit-writes",
+        why: "Postgres would stop on a full disk, on every member, so applications may only read until then.",
+        applies: { $0.writesAsPrimary && $0.wantedFullDisk != $0.document?.fullDisk },
+        action: { node in
+            guard var document = node.document else { return .wait(nil) }
+            document.fullDisk = node.wantedFullDisk
+            return .propose(document, "")
+        })
+}
+
+/// How near one member's disks are to the limit.
+private struct Fullness {
+    /// A few per cent of a small disk do not hold the WAL that is written until the limit is in force.
+    private static let leastWALBytes: UInt64 = 64 << 20
+    /// Below this much free space for WAL, each point of the margin needs so many bytes.
+    private static let bytesPerPoint: UInt64 = 6 << 20
+
+    let disk: FullDisk
+    /// The points that are left below the limit; 0 or less at the limit.
+    let margin: Int
+
+    init?(of member: MemberID, percent: Int?, walFreeBytes: UInt64?, limit: Int?) {
+        guard let percent, let limit else { return nil }
+        let spare = walFreeBytes.map { ($0 - min($0, Self.leastWALBytes)) / Self.bytesPerPoint }
+        disk = FullDisk(member: member, percent: percent)
+        margin = min(limit - percent, spare.map { Int(clamping: $0) } ?? .max)
+    }
+}
+
+extension Node {
+    /// Writes are let in again so many points below the limit.
+    private static let writableMargin = 5
+    /// A standby's disk counts while another member's is this near the limit. Otherwise the standby has a
+    /// trouble of its own, which must not stop the cluster.
+    private static let sharedMargin = 15
+
+    private var ownFullness: Fullness? {
+        Fullness(
+            of: me, percent: health.report?.disk?.percent, walFreeBytes: health.report?.walFreeBytes,
+            limit: view.diskLimit)
+    }
+
+    /// What the document should say. It stays as it is until the primary knows its own disk.
+    fileprivate var wantedFullDisk: FullDisk? {
+        guard let document, let limit = view.diskLimit else { return nil }
+        guard let own = ownFullness else { return document.fullDisk }
+        let standbys = document.members.compactMap { member -> Fullness? in
+            guard member.id != me, member.region == document.primaryRegion, isReachable(member.id),
+                let heard = report(of: member.id)?.report, heard.dataState == .valid
+            else { return nil }
+            return Fullness(
+                of: member.id, percent: heard.diskPercent, walFreeBytes: heard.walFreeBytes, limit: limit)
+        }
+        let near = (standbys + [own]).filter { $0.margin <= Node.sharedMargin }
+        let fullest = near.count < 2 ? own : near.reduce(own) { $1.margin < $0.margin ? $1 : $0 }
+        if let known = document.fullDisk { return fullest.margin >= Node.writableMargin ? nil : known }
+        return fullest.margin <= 0 ? fullest.disk : nil
+    }
+
+    mutating func watchDiskSpace() { space.observe(margin: ownFullness?.margin) }
+
+    /// How full the local disk is, how soon it reaches the limit, and what grows; nil while it has room.
+    var diskWarning: String? {
+        guard let survey = space.survey, let disk = health.report?.disk, let limit = view.diskLimit else {
+            return nil
+        }
+        var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes >> 20) MB are free"
+        if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {
+            text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(Node.roughly(seconds))"
+        }
+        return survey.isEmpty ? text : "\(text). \(survey)"
+    }
+
+    private static func roughly(_ seconds: Double) -> String {
+        let units: [(length: Double, name: String)] = [(86400, "days"), (3600, "h"), (60, "min")]
+        let unit = units.first { seconds >= 2 * $0.length } ?? (1, "s")
+        return "\(Int(min(seconds / unit.length, 9999))) \(unit.name)"
+    }
+
+    mutating func tellOfDiskSpace() {
+        if announcer.changed(.diskFilling, isRaised: space.survey != nil) {
+            if let diskWarning {
+                record(.diskFilling, .alarm, "\(me): \(diskWarning)")
+            } else {
+                record(.diskSpaceAgain, .notice, "the disks of \(me) have free space again")
+            }
+        }
+        guard let applied = postgres.applied, applied.isPrimary,
+            announcer.changed(.diskReadOnly, isRaised: applied.isReadOnly)
+        else { return }
+        guard applied.isReadOnly else {
+            return record(.diskWritable, .notice, "applications may write again")
+        }
+        let cause = document?.fullDisk.map { ": \($0)" } ?? ""
+        record(
+            .diskReadOnly, .alarm,
+            "applications' writes are refused (disk_read_only_at)\(cause). Enlarge the disks, or drop data "
+                + "as the role \(applied.credentials.operatorRole)")
+    }
+}

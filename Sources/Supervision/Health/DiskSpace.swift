@@ -1,0 +1,93 @@
+import Consensus
+
+/// How full a file system is.
+public struct DiskUse: Hashable, Codable, Sendable {
+    /// A directory of Postgres on it.
+    public var path: String
+    public var usedBytes: UInt64
+    /// Without the blocks that are reserved for root.
+    public var freeBytes: UInt64
+
+    public init(path: String, usedBytes: UInt64, freeBytes: UInt64) {
+        (self.path, self.usedBytes, self.freeBytes) = (path, usedBytes, freeBytes)
+    }
+
+    /// As `df` shows it: rounded up.
+    public var percent: Int { Int((Double(usedBytes) * 100 / Double(max(usableBytes, 1))).rounded(.up)) }
+
+    fileprivate var usableBytes: UInt64 { usedBytes + freeBytes }
+}
+
+public struct RoomPlan: Hashable, Codable, Sendable {
+    /// `DiskUse.path` of the disk that fills.
+    public var path: String
+    /// The data is valid, so a directory that a clone has replaced is no longer needed.
+    public var isDataValid: Bool
+    /// Only a checkpoint removes WAL.
+    public var checkpoints: Bool
+    /// The operator's role, while the transactions of all other roles must not write; nil otherwise.
+    public var onlyWriter: String?
+}
+
+/// What a member remembers of its fullest disk (protocol: A disk that fills).
+struct DiskSpace: Sendable {
+    private struct Sample {
+        let disk: DiskUse
+        let at: Instant
+    }
+
+    /// The rate of growth is that of the last one or two of these spans.
+    private static let span = Duration.seconds(300)
+    private static let roundInterval = Duration.seconds(10)
+    private static let checkpointInterval = Duration.seconds(60)
+
+    private(set) var isFilling = false
+    /// The member keeps little WAL. That lasts longer than `isFilling`, which the saving itself may end.
+    private(set) var isSaving = false
+    /// What the last round has found; empty when it failed, and nil before the first.
+    private(set) var survey: String?
+    private var lastRound: Instant?
+    private var lastCheckpoint: Instant?
+    private var samples: (older: Sample, newer: Sample, last: Sample)?
+
+    mutating func measured(_ disk: DiskUse?, at now: Instant) {
+        guard let disk else { return }
+        let sample = Sample(disk: disk, at: now)
+        // The growth before space was freed says nothing of the growth after it.
+        guard let known = samples, known.last.disk.path == disk.path,
+            disk.usedBytes >= known.older.disk.usedBytes
+        else { return samples = (sample, sample, sample) }
+        let isNewSpan = now - known.newer.at >= Self.span
+        samples = isNewSpan ? (known.newer, sample, sample) : (known.older, known.newer, sample)
+    }
+
+    /// - Parameter margin: how many points the disk is below the limit; nil without a limit.
+    mutating func observe(margin: Int?) {
+        let margin = margin ?? .max
+        isFilling = margin <= 10 || isFilling && margin < 15
+        isSaving = isFilling || isSaving && margin < 25
+        if !isFilling { (survey, lastRound, lastCheckpoint) = (nil, nil, nil) }
+    }
+
+    mutating func roundEnded(_ plan: RoomPlan, finding: String?, at now: Instant) {
+        (survey, lastRound) = (finding ?? "", now)
+        if plan.checkpoints { lastCheckpoint = now }
+    }
+
+    func isRoundDue(at now: Instant) -> Bool {
+        isFilling && lastRound.map { now - $0 >= Self.roundInterval } ?? true
+    }
+
+    func isCheckpointDue(at now: Instant) -> Bool {
+        lastCheckpoint.map { now - $0 >= Self.checkpointInterval } ?? true
+    }
+
+    /// When the disk will be so full if it goes on growing; nil when it does not grow.
+    func seconds(until percent: Int) -> Double? {
+        guard let (older, _, last) = samples, last.disk.usedBytes > older.disk.usedBytes, last.at > older.at
+        else { return nil }
+        let left = Double(last.disk.usableBytes) * Double(percent) / 100 - Double(last.disk.usedBytes)
+        let grown = Double(last.disk.usedBytes - older.disk.usedBytes)
+        return max(0, left) / grown * Double((last.at - older.at).milliseconds) / 1000
+    }
+}

@@ -1,0 +1,96 @@
+import Lab
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Disks that fill", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct DiskLimitTests {
+        private static let refusal = "in a read-only transaction"
+
+        private func refusal(at door: Door) -> String? {
+            do {
+                try Session(door, within: .seconds(20)).run("insert into notes values ('a note')")
+                return nil
+            } catch { return "\(error)" }
+        }
+
+        /// Writes until they stay refused: at first the members make room by removing WAL.
+        private func fill(through door: Door, with script: String, in herd: Herd) throws {
+            for _ in 0..<20 {
+                let error = #expect(throws: LabError.self) {
+                    try PgBench.run(door, ["-f", script, "-R", "150"], clients: 2, for: .seconds(300))
+                }
+                try #require(
+                    error?.description.contains(Self.refusal) == true, "\(String(describing: error))")
+                let calm = Moment.current + .seconds(15)
+                try herd.until("writes come back, or stay away") {
+                    refusal(at: door) == nil || .current > calm
+                }
+                if .current > calm { return }
+            }
+            Issue.record("writes came back each time")
+        }
+
+        @Test(
+            "pgbench fills all disks: writes stop, reads and a failover go on, and a drop brings writes back")
+        func allFillTogether() throws {
+            let herd = try Arena.makeHerd()
+            let disks = try herd.nodes.map { node in
+                let place = node.directory + "/disk"
+                try herd.machine.makeDirectory(place)
+                try node.configure(["data_directory": place + "/data"])
+                return try SmallDisk(at: place, kilobytes: 700 << 10)
+            }
+            defer { withExtendedLifetime(disks) {} }
+            try herd.start()
+            try herd.until(.counted(2), within: Arena.patience)
+            let first = try herd.primary()
+            let survivor = herd.others(than: first)[0]
+            var application = survivor.entrance
+            (application.user, application.password) = ("shop", "shop")
+            try Session(first.entrance, within: .seconds(10)).run(
+                """
+                create role shop login password 'shop'; create table notes (text text);
+                create table orders (text text); alter table orders alter text set storage plain;
+                grant all on notes, orders to shop
+                """)
+            let cloned = herd.nodes.map { $0.log().ranges(of: "event=clone ").count }
+            let begun = try Session(application, within: .seconds(10))
+            try begun.run("begin; insert into notes values ('never committed')")
+
+            let script = herd.directory + "/fill.sql"
+            try herd.machine.write(
+                "insert into orders select repeat('x', 7000) from generate_series(1, 10);", to: script)
+            try fill(through: application, with: script, in: herd)
+            try herd.until("the alarms name the table") {
+                first.log().contains("event=disk-read-only")
+                    && herd.nodes.contains { $0.log().contains(#/public.orders in .*event=disk-filling/#) }
+            }
+            #expect(try survivor.order("status").output.contains("Read-only: a disk of"))
+            try herd.until("the open transaction is ended") { (try? begun.run("select 1")) == nil }
+
+            try first.losePower()
+            try herd.until(.primary(isNot: first.name), seenBy: [survivor], within: Arena.patience)
+            #expect(refusal(at: application)?.contains(Self.refusal) == true)
+            #expect(
+                try Session(application, within: .seconds(20)).value("select count(*) > 0 from orders") == "t"
+            )
+            try first.returnPower()
+            try herd.until(herd.isWhole, within: Arena.patience)
+
+            let rescue = try Session(survivor.entrance, within: .seconds(20))
+            try rescue.run("vacuum notes")
+            try rescue.run("drop table orders")
+            try herd.until("applications write again", within: Arena.patience) {
+                refusal(at: application) == nil
+            }
+            try herd.until("the operator's role is as it was") {
+                try rescue.value("select rolconfig is null from pg_roles where rolname = current_user") == "t"
+            }
+            #expect(
+                herd.nodes.allSatisfy { !$0.log().contains("PANIC") && !$0.log().contains("No space left") })
+            #expect(herd.nodes.map { $0.log().ranges(of: "event=clone ").count } == cloned)
+            try herd.destroy()
+        }
+    }
+}
