@@ -23,7 +23,8 @@ struct Drain {
         do {
             while !Deadline.isPast(end), !context.cancellation.isCancelled {
                 guard try clientsLeft(sendingAway: Deadline.isPast(graceEnd), until: end) > 0 else { return }
-                Deadline.pause(Deadline.isPast(quickEnd) ? Self.interval : Self.quickInterval)
+                let isQuick = Deadline.isPast(graceEnd) && !Deadline.isPast(quickEnd)
+                Deadline.pause(isQuick ? Self.quickInterval : Self.interval)
             }
             context.note(
                 "clients were still active when drain_timeout expired: their sessions are terminated")
