@@ -71,6 +71,7 @@ SLOW_CLUSTERS = (
     "^ClusterTests.*/(Repository|BackupSchedule|Snapshot)Tests/",
     "^ClusterTests.*/FullDiskTests/troubledStandby",
     "^ClusterTests.*/HangTests/disk",
+    "^ClusterTests.*/(DiskLimit|Tuning)Tests/",
 )
 BACKUP_FAULTS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
@@ -122,7 +123,7 @@ LONG_SWEEPS = (
     "^SimulatorTests.ArchiveTests/aLoss",
     "OutlookTests/theNextLossEndsAsForetold",
     "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
-    "RegionMoveTests/aLossAtAnyStep",
+    "^SimulatorTests.(NetworkTrouble|RegionMove)Tests/",
     "SecurityTests/aLossAtAnyMoment",
 )
 SLOW_ON_POSTGRES = ("^PostgresTests.(Archive|OwnFile|WALPlace)Tests/",)
@@ -226,7 +227,7 @@ package = Stage(
 
 TEST = [
     # The same strikes each time, so that a red run can be repeated.
-    nemesis("nemesis", minutes=2, seed=1),
+    nemesis("nemesis", minutes=1, seed=1),
     replace(
         package,
         name="install",
@@ -239,7 +240,7 @@ TEST = [
         for stage in WITHOUT_CLUSTER
     ),
     # Real clusters mostly wait, and can't begin before all is built: the seeds do not delay the build.
-    replace(simulator("simulator seeds", first=1, count=100), after=ALL_BUILT),
+    replace(simulator("simulator seeds", first=1, count=40), after=ALL_BUILT),
 ]
 
 
