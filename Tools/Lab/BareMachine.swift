@@ -90,7 +90,8 @@ public final class BareMachine: Sendable {
     ///
     /// - Parameter condition: a line of shell; the program starts once that succeeds.
     public func serve(_ words: String..., after condition: String? = nil) throws {
-        let wait = condition.map { ["sh", "-c", "until \($0); do sleep 0.05; done; exec \"$@\"", "sh"] } ?? []
+        let wait =
+            condition.map { ["sh", "-c", "until \($0); do sleep 0.05; done; exec \"$@\"", "sh"] } ?? []
         let all = wait + words
         try services.withLock { $0.append(Service(program: words[0], words: all, process: try spawn(all))) }
     }
