@@ -62,7 +62,8 @@ struct DiskSurvey {
             """
             select holder, (bytes / 1048576)::bigint
             from pg_size_bytes(current_setting('wal_segment_size')) segment, lateral (
-                select case when slot_name = $1 then 'the archive' else 'the slot ' || slot_name end as holder,
+                select case when slot_name = $1 then 'the archive' else 'the slot ' || slot_name end
+                           as holder,
                        case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
                             else pg_current_wal_lsn() end - restart_lsn as bytes
                 from pg_replication_slots
