@@ -54,7 +54,7 @@ extension RealPostgres {
             for node in herd.nodes { try node.startAsTold(told[node.name] ?? "", hasHome: true) }
             try herd.expectPlainReplication(from: primary, to: herd.others(than: primary))
 
-            let leader = try handOver(herd, primary, to: patroni)
+            let leader = try handOver(herd, primary, to: patroni, ledBy: former)
             let before = writer.count
             try herd.until("writes go on", within: Arena.patience) { writer.count > before + 20 }
             #expect(try identities(herd, primary.entrance) == identity)
@@ -68,12 +68,15 @@ extension RealPostgres {
 
         /// The steps of docs/operate/release.md.
         ///
+        /// - Parameter former: Patroni's last leader, whose name `patronictl` asks for until its key expires.
         /// - Returns: the leader's place.
-        private func handOver(_ herd: Herd, _ primary: HerdNode, to patroni: PatroniCluster) throws -> Int {
+        private func handOver(
+            _ herd: Herd, _ primary: HerdNode, to patroni: PatroniCluster, ledBy former: HerdNode
+        ) throws -> Int {
             let leader = try #require(herd.nodes.firstIndex { $0 === primary })
             let remove = "patronictl -c \(patroni.configuration(of: leader)) remove compare"
             let removed = try primary.script(
-                "printf 'compare\\nYes I am aware\\n\(primary.name)\\n' | \(remove)")
+                "printf 'compare\\nYes I am aware\\n\(former.name)\\n' | \(remove)")
             try #require(removed.status == 0, "\(removed.output)\(removed.error)")
             try patroni.start(leader, data: primary.dataDirectory)
             try herd.until("Patroni leads", within: Arena.patience) {
