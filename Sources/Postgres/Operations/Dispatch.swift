@@ -1,6 +1,7 @@
 internal import Consensus
 internal import Platform
 internal import Supervision
+internal import Synchronization
 
 /// Runs the operation that each `PostgresOrder` stands for.
 extension OperationContext {
@@ -40,7 +41,7 @@ extension OperationContext {
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
         case .promote(let plan): return try Promote(plan: plan).run(in: self)
-        case .clone(let plan): try Clone(plan: plan).run(in: self)
+        case .clone(let plan): try verified.cloneFiles.withLock { _ in try Clone(plan: plan).run(in: self) }
         case .rewind(let plan): try Rewind(plan: plan).run(in: self)
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
         case .tendSlots(let care):

@@ -116,8 +116,11 @@ public final class PostgresExecutor {
         guard case .follow(let upstream) = order, outcome.result == .done,
             upstream.applicationName.hasPrefix(Member.synchronousPrefix)
         else { return }
+        let work: @Sendable () -> Void = { [instance, verified] in
+            verified.cloneFiles.withLockIfAvailable { _ in DataDirectory.releasePrevious(instance) }
+        }
         do {
-            try background.thread.submit({ [instance] in DataDirectory.releasePrevious(instance) }, then: {})
+            try background.thread.submit(work, then: {})
         } catch {
             // The next follow tries again.
             Log.info("the old data directory stays for now", [("reason", error.description)])

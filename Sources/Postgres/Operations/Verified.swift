@@ -23,6 +23,9 @@ final class Verified: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Held by a clone from its start to its end, and by whatever removes the leftovers of clones. They run
+    /// in different lanes.
+    let cloneFiles = Mutex(())
 
     var credentials: Credentials? { state.withLock { $0.credentials } }
     func note(_ credentials: Credentials) { state.withLock { $0.credentials = credentials } }

@@ -1,5 +1,6 @@
 internal import Platform
 internal import Supervision
+internal import Synchronization
 
 /// One round of the care for a disk that fills (docs/operate/storage.md: When a disk fills).
 struct MakeRoom {
@@ -16,9 +17,12 @@ struct MakeRoom {
         if let role = plan.onlyWriter {
             try WriteBar(context: context, session: session).endWriters(except: role)
         }
-        // No clone is under way beside a Postgres that runs.
-        try Files.removeTree(instance.unfinishedDirectory)
-        if plan.isDataValid { DataDirectory.releasePrevious(instance) }
+        try context.verified.cloneFiles.withLockIfAvailable { _ in
+            // A session that still answers proves that no clone has run since the round began.
+            _ = try session.query("select", until: context.deadline)
+            try Files.removeTree(instance.unfinishedDirectory)
+            if plan.isDataValid { DataDirectory.releasePrevious(instance) }
+        }
         let before = DiskContents(of: instance, onDiskOf: plan.path)
         Deadline.pause(Self.interval)
         let now = DiskContents(of: instance, onDiskOf: plan.path)
