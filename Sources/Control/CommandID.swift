@@ -32,6 +32,7 @@ public enum CommandID: String, CaseIterable, Sendable {
     case backupList = "backup list"
     case backupVerify = "backup verify"
     case restore = "restore"
+    case upgrade = "upgrade"
     case secretCreate = "secret create"
     case secretRotate = "secret rotate"
     case passwordRotate = "password rotate"

@@ -107,7 +107,7 @@ public enum CommandTable {
     public static let all = Array(
         [
             cluster, membership, care, settings, accounts, access, sessions, certificates, rotation,
-            repository, backups, verification, restore, adoption, importing, release, tools,
+            repository, backups, verification, restore, upgrade, adoption, importing, release, tools,
         ].joined())
 
     private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]

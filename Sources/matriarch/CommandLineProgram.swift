@@ -115,6 +115,7 @@ enum CommandLineProgram {
             BackupCommand(conversation: conversation, configuration: configuration).run()
         case .backupVerify: VerifyCommand(conversation: conversation, configuration: configuration).run()
         case .restore: RestoreCommand(conversation: conversation, configuration: configuration).run()
+        case .upgrade: UpgradeCommand(conversation: conversation).run()
         case .secretCreate: SecretCommand(invocation: invocation, configuration: configuration).run()
         }
     }

@@ -16,8 +16,13 @@ public struct PostgresInstallation: Sendable {
         guard let major = Int(asked) else {
             throw LabError("PG_MAJOR is '\(asked)'; it must be a major version of PostgreSQL, such as 18")
         }
+        return try installed(major)
+    }
+
+    /// - Throws: when that version is not installed, with the command that fetches it.
+    public static func installed(_ major: Int) throws -> PostgresInstallation {
         // Where scripts/postgres puts conda-forge's, for root and for other users.
-        let stores = ["/var/cache", "\(environment["HOME"] ?? "")/.cache"]
+        let stores = ["/var/cache", "\(ProcessInfo.processInfo.environment["HOME"] ?? "")/.cache"]
         let places =
             ["\(debian)/\(major)/bin"] + stores.map { "\($0)/matriarch-test/postgresql-\(major)/bin" }
         guard let bin = places.first(where: hasServer) else {

@@ -82,6 +82,7 @@ BACKUPS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",
 )
 MOVING = ("MovingTests/",)
+UPGRADE = ("/UpgradeCheckTests/",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
 CROWD = ("/CrowdTests/",)
@@ -210,6 +211,7 @@ clusters = Stage(
         *CROWD,
         *BACKUP_FAULTS,
         *MOVING,
+        *UPGRADE,
     ),
     after=ALL_BUILT,
 )
@@ -267,6 +269,10 @@ LONG = {
         on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
     ],
     "moving": [Stage("moving", tests=MOVING, after=(*ALL_BUILT, "rivals"), share=3)],
+    "upgrade": [
+        Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 18")),
+        on_major(14, Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 17"))),
+    ],
     "14": whole_major(14),
     "16": [on_major(16, story)],
     "17": [on_major(17, failover_slots), on_major(17, story)],

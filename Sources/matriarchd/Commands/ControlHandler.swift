@@ -84,6 +84,7 @@ final class ControlHandler: ControlServerDelegate {
         case .backupCreate, .backupList: helpers.backups.keeper.take(call)
         case .backupVerify: helpers.backups.verifier.take(call)
         case .restore: helpers.backups.restorer.take(call)
+        case .upgrade: helpers.upgrade.take(call)
         case .release: call.submit(.release(dryRun: arguments["dry-run"] != nil))
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:

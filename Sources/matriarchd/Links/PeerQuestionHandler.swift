@@ -17,11 +17,13 @@ final class PeerQuestionHandler {
     private let sessions: SessionsHandler
     private let accounts: AccountHandler
     private let backups: Backups
+    private let upgrade: UpgradeHandler
 
     init(
         node: any NodeView, sender: EnvelopeSender, journal: EventJournal, doctor: Doctor,
         settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler,
-        access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler, backups: Backups
+        access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler, backups: Backups,
+        upgrade: UpgradeHandler
     ) {
         self.node = node
         self.sender = sender
@@ -31,7 +33,7 @@ final class PeerQuestionHandler {
         self.inquiries = inquiries
         self.proxyHandler = proxyHandler
         (self.access, self.sessions, self.accounts) = (access, sessions, accounts)
-        self.backups = backups
+        (self.backups, self.upgrade) = (backups, upgrade)
     }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -57,6 +59,7 @@ final class PeerQuestionHandler {
         case .backup: backups.keeper.answerPeer(matter, say)
         case .verify: backups.verifier.answerPeer(matter, say)
         case .restore: backups.restorer.answerPeer(matter, say)
+        case .upgradeCheck: upgrade.answerPeer(matter, say)
         case nil:
             guard let question = ProxyQuestion(text) else { return }
             proxyHandler.answer(question) { [weak self] in self?.reply(id, text: $0.text, on: channel) }

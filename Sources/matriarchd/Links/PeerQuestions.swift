@@ -32,6 +32,8 @@ final class PeerQuestions {
         case verify = "verify"
         /// Asks the primary's agent to have its newest WAL archived.
         case restore = "restore"
+        /// Asks a member to check a major upgrade, or for the result.
+        case upgradeCheck = "upgrade-check"
     }
 
     struct Answer {

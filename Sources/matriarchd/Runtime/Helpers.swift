@@ -18,6 +18,7 @@ struct Helpers {
     let rotation: RotationHandler
     let accounts: AccountHandler
     let backups: Backups
+    let upgrade: UpgradeHandler
     let schedule: ScheduleKeeper
     let questionHandler: PeerQuestionHandler
 
@@ -39,10 +40,11 @@ struct Helpers {
         rotation = RotationHandler(node: node, loop: loop, peers: peers)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
         backups = Backups(node: node, loop: loop, peers: peers)
+        upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
         schedule = ScheduleKeeper(node: node, loop: loop)
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
             inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
-            accounts: accounts, backups: backups)
+            accounts: accounts, backups: backups, upgrade: upgrade)
     }
 }

@@ -1,0 +1,125 @@
+internal import Platform
+public import Supervision
+
+/// What one member, or all, found out about a major upgrade. The keys are those of `upgrade --json`.
+public struct UpgradeReport: Codable, Sendable {
+    /// An alarm is an obstacle.
+    public var findings: [Finding]
+    /// How long `pg_upgrade --link` took in the rehearsal; nil without one that succeeded.
+    public var seconds: Double?
+
+    private enum CodingKeys: String, CodingKey {
+        case findings = "findings"
+        case seconds = "pg_upgrade_seconds"
+    }
+
+    public init(findings: [Finding] = []) { self.findings = findings }
+
+    public var obstacles: [Finding] { findings.filter { $0.severity == .alarm } }
+}
+
+/// Finds out whether this member could run another major version, while Postgres serves. It only reads the
+/// data (docs/internals/data-directory.md: Rehearsing a major upgrade).
+public struct UpgradeCheck: Sendable {
+    public static let majors = PostgresVersion.supported
+
+    /// With their texts, so many findings fit into an answer between agents.
+    private static let (mostFindings, longestText) = (50, 1500)
+    /// Two data directories without catalogs, and their WAL.
+    private static let spareBytes: UInt64 = 384 << 20
+    private static let programs = ["postgres", "initdb", "pg_upgrade", "pg_dumpall", "psql"]
+
+    private let instance: PostgresInstance
+
+    public init(_ instance: PostgresInstance) { self.instance = instance }
+
+    /// An agent has ended in the middle of a check.
+    public var hasLeftovers: Bool { Files.exists(ScratchCluster.place(beside: instance)) }
+
+    public func removeLeftovers() throws { try ScratchCluster.removeAll(beside: instance) }
+
+    /// This call waits and must not run on the control thread.
+    ///
+    /// - Parameters:
+    ///   - directory: where the new programs are; nil has them looked for beside the present ones.
+    ///   - rehearses: also upgrades a copy of the schema, which one member does for all.
+    public func run(to major: Int, programs directory: String?, rehearses: Bool) -> UpgradeReport {
+        var report = UpgradeReport()
+        do { try examine(major, directory, rehearses: rehearses, &report) } catch {
+            report.findings.append(Finding(.alarm, "upgrade", "\(error)"))
+        }
+        do { try removeLeftovers() } catch {
+            report.findings.append(Finding(.warning, "upgrade", "the check's files are left: \(error)"))
+        }
+        let worstFirst = report.findings.sorted { $0.severity > $1.severity }
+        report.findings = worstFirst.prefix(Self.mostFindings).map { finding in
+            var short = finding
+            short.text = String(finding.text.prefix(Self.longestText))
+            return short
+        }
+        return report
+    }
+
+    private func examine(_ major: Int, _ directory: String?, rehearses: Bool, _ report: inout UpgradeReport)
+        throws
+    {
+        let programs = try newPrograms(of: major, in: directory)
+        let source = try UpgradeSource(of: instance)
+        if rehearses { report.findings += source.objections }
+        try removeLeftovers()
+        try checkRoom(for: source)
+        let new = try ScratchCluster("new", beside: instance, programs: programs, like: source)
+        report.findings += try new.running { try lacks(of: $0, for: source, major) }
+        guard rehearses, report.obstacles.isEmpty else { return }
+        try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)
+    }
+
+    private func newPrograms(of major: Int, in directory: String?) throws -> String {
+        let (present, doing) = (instance.version.major, "looking for PostgreSQL \(major)")
+        guard major > present else {
+            throw PostgresError.refused("--to \(major)", "the data is of \(present): name a later version")
+        }
+        var new = instance
+        new.binDirectory =
+            directory ?? instance.binDirectory.replacing("\(present)/bin", with: "\(major)/bin")
+        let remedy = "install it on this member, or name its programs with --bin-directory"
+        if let missing = Self.programs.map(new.program).first(where: { !Files.exists($0) }) {
+            throw PostgresError.refused(doing, "\(missing) is missing: \(remedy)")
+        }
+        let found = try DataDirectory.binaryVersion(new)
+        guard found == String(major) else {
+            throw PostgresError.refused(doing, "\(new.binDirectory) has PostgreSQL \(found): \(remedy)")
+        }
+        return new.binDirectory
+    }
+
+    private func checkRoom(for source: UpgradeSource) throws {
+        let parent = Files.directory(of: instance.dataDirectory)
+        let (needed, free) = (2 * source.catalogBytes + Self.spareBytes, try Files.freeBytes(at: parent))
+        guard free < needed else { return }
+        throw PostgresError.refused(
+            "the check needs \(needed >> 20) MB in \(parent)", "\(free >> 20) MB are free: make room")
+    }
+
+    /// What the data and this member's settings use, and the new version does not have here.
+    private func lacks(of new: Session, for source: UpgradeSource, _ major: Int) throws -> [Finding] {
+        let deadline = Deadline.after(UpgradeSource.queryTimeout)
+        let available = try new.query("select name from pg_available_extensions", until: deadline)
+        var findings = source.extensions.filter { !available.cells.contains([$0.key]) }
+            .sorted { $0.key < $1.key }.map { name, databases in
+                Finding(
+                    .alarm, "extensions",
+                    "PostgreSQL \(major) lacks the extension \(name), which is used in "
+                        + databases.joined(separator: ", "),
+                    remedy: "install it for PostgreSQL \(major) on this member, or drop it")
+            }
+        for (name, place) in source.settings
+        where try new.query("select current_setting($1, true)", [name], until: deadline).value == nil {
+            findings.append(
+                Finding(
+                    .alarm, "settings", "PostgreSQL \(major) has no setting \(name), which \(place) sets",
+                    remedy: "remove it there; `matriarch config reset \(name)` if the cluster sets it"))
+        }
+        return findings
+    }
+}
