@@ -25,12 +25,25 @@ struct ScratchCluster {
         let place = place(beside: member)
         if Files.isDirectory(place) {
             for path in try Files.list(place).map({ "\(place)/\($0)" }) where Files.isDirectory(path) {
-                _ = try ProcessTable.killAll(
-                    inDirectory: path, uid: OwnUser.uid, until: Deadline.after(startTimeout))
+                try endServer(in: path)
             }
         }
         try Files.removeTree(sockets(of: member))
         try Files.removeTree(place)
+    }
+
+    /// A server that is told to quit releases its shared memory. One that is killed does not.
+    private static func endServer(in directory: String) throws {
+        let deadline = Deadline.after(startTimeout)
+        for process in try ProcessTable.processes(inDirectory: directory)
+        where ProcessTable.program(process.pid)?.path.hasSuffix("/postgres") == true {
+            kill(process.pid, SIGQUIT)
+        }
+        while try !ProcessTable.processes(inDirectory: directory).isEmpty, !Deadline.isPast(deadline) {
+            Deadline.pause(.milliseconds(20))
+        }
+        _ = try ProcessTable.killAll(
+            inDirectory: directory, uid: OwnUser.uid, until: Deadline.after(startTimeout))
     }
 
     /// Runs `initdb` as it was run for the source.
