@@ -57,7 +57,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("Prepared transactions and missing libraries are obstacles, and logical slots are named")
+        @Test("Prepared transactions and missing libraries are obstacles, and slots are named")
         func besidesTheSchema() throws {
             try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, _ in
                 try herd.primary().order("config", "set", "wal_level=logical", "max_prepared_transactions=5")
@@ -67,8 +67,14 @@ extension RealPostgres {
                 try session.run("select pg_create_logical_replication_slot('feed', 'pgoutput')")
                 try session.run("begin; prepare transaction 'half done'")
                 expect(try dryRun(on: primary), 1, "prepared transactions: half done", "before 17: feed")
+                let refused = try dryRun(on: primary, "--json")
+                expect(refused, 1, #""verdict":"refused""#, #""exit_code":1"#, #""reason":"#, "half done")
+                #expect(refused.output.split(separator: "\n").count == 1, "\(refused)")
                 try session.run("rollback prepared 'half done'")
-                expect(try dryRun(on: primary, "--json"), 0, "\"pg_upgrade_seconds\"", "before 17: feed")
+                try session.run("create subscription intake connection '' publication p with (connect = off)")
+                expect(
+                    try dryRun(on: primary, "--json"), 0, "\"pg_upgrade_seconds\"", "before 17: feed",
+                    "before 17: intake")
 
                 try session.run("select pg_drop_replication_slot('feed')")
                 try primary.order("config", "set", "shared_preload_libraries=adminpack")
@@ -110,6 +116,8 @@ extension RealPostgres {
             let outcome = try dryRun(on: node)
             expect(outcome, 0, "pg_upgrade --link took")
             #expect(!outcome.output.contains("warning"), "\(outcome)")
+            try old.shell("psql -X -h \(node.address) -c 'alter role dba nologin'")
+            expect(try dryRun(on: node), 1, "the superuser that initdb made: dba")
         }
 
         @Test("Wrong words are refused, a silent member is an obstacle, and leftovers are removed")

@@ -17,6 +17,10 @@ struct PostgresVersion {
         case loginTriggers
         /// The shutdown checkpoint saves the position of every logical slot.
         case slotPositionsSavedAtShutdown
+        /// `pg_upgrade` from this version keeps logical slots and the state of subscriptions.
+        case upgradeKeepsLogicalReplication
+        /// `initdb` turns data checksums on unless it is told not to.
+        case checksumsByDefault
 
         /// The first major version that has the feature.
         var since: Int {
@@ -27,6 +31,8 @@ struct PostgresVersion {
             case .transactionTimeout: 17
             case .loginTriggers: 17
             case .slotPositionsSavedAtShutdown: 17
+            case .upgradeKeepsLogicalReplication: 17
+            case .checksumsByDefault: 18
             }
         }
     }

@@ -37,7 +37,7 @@ struct ScratchCluster {
         let deadline = Deadline.after(startTimeout)
         for process in try ProcessTable.processes(inDirectory: directory)
         where ProcessTable.program(process.pid)?.path.hasSuffix("/postgres") == true {
-            kill(process.pid, SIGQUIT)
+            try ProcessHandle(process)?.signal(SIGQUIT)
         }
         while try !ProcessTable.processes(inDirectory: directory).isEmpty, !Deadline.isPast(deadline) {
             Deadline.pause(.milliseconds(20))
@@ -55,8 +55,7 @@ struct ScratchCluster {
             dataDirectory: "\(place)/\(name)", binDirectory: programs, runtimeDirectory: sockets,
             socketDirectory: sockets, port: member.port, listenAddresses: "", clusterName: name,
             adminRole: source.firstRole)
-        // From 18 on, `initdb` turns checksums on by itself.
-        let without = instance.version.major >= 18 ? ["--no-data-checksums"] : []
+        let without = instance.version.has(.checksumsByDefault) ? ["--no-data-checksums"] : []
         try run(
             "initdb",
             ["-D", instance.dataDirectory, "-U", source.firstRole, "--auth=trust", "--no-sync"]

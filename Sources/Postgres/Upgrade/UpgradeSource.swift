@@ -87,17 +87,27 @@ struct UpgradeSource {
                 .alarm, "databases", "pg_upgrade refuses databases that allow no connections: \($0)",
                 remedy: "allow connections, or drop them")
         }
-        let slots = try found(
-            """
-            select slot_name from pg_replication_slots
-            where slot_type = 'logical' and current_setting('server_version_num')::int < 170000
-            """
+        let barred = try found(
+            "select rolname from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)"
         ) {
+            Finding(
+                .alarm, "roles", "pg_upgrade must log in as the superuser that initdb made: \($0)",
+                remedy: "give that role LOGIN and SUPERUSER for the upgrade")
+        }
+        if session.version.has(.upgradeKeepsLogicalReplication) { return prepared + closed + barred }
+        let subscriptions = try found("select subname from pg_subscription") {
+            Finding(
+                .warning, "subscriptions",
+                "pg_upgrade keeps no progress of subscriptions of a version before 17: \($0)",
+                remedy: "let them catch up and stop the publishers' writes first; afterwards enable them and "
+                    + "refresh their publications with copy_data = false")
+        }
+        let slots = try found("select slot_name from pg_replication_slots where slot_type = 'logical'") {
             Finding(
                 .warning, "slots", "pg_upgrade keeps no logical slots of a version before 17: \($0)",
                 remedy: "let their consumers catch up first, and create the slots again afterwards")
         }
-        return prepared + closed + slots
+        return prepared + closed + barred + subscriptions + slots
     }
 
     private static func rows(_ question: String, by session: Session) throws -> [[String]] {

@@ -8,6 +8,17 @@ import Supervision
 struct UpgradeCommand {
     let conversation: Conversation
 
+    /// The keys of every refusal, beside the findings.
+    private struct Refusal: Encodable {
+        let failure: CommandFailure
+        let report: UpgradeReport
+
+        func encode(to encoder: any Encoder) throws {
+            try failure.encode(to: encoder)
+            try report.encode(to: encoder)
+        }
+    }
+
     func run() -> ExitCode {
         if conversation.invocation.arguments["dry-run"] != nil {
             conversation.tell("the members check the upgrade; with many tables that takes minutes")
@@ -22,7 +33,6 @@ struct UpgradeCommand {
             Transcript.complain("matriarch: \(Conversation.unreadable)\n")
             return .refused
         }
-        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: report) }
         for finding in report.findings {
             let kind = finding.severity == .alarm ? "obstacle" : finding.severity.rawValue
             conversation.tell("\(kind) on \(finding.node): \(finding.text)")
@@ -33,9 +43,15 @@ struct UpgradeCommand {
                 "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema")
         }
         guard report.obstacles.isEmpty else {
-            Transcript.complain("matriarch: the upgrade has obstacles; nothing was changed\n")
+            let reason = "the upgrade has obstacles; nothing was changed"
+            if conversation.invocation.wantsJSON {
+                StandardOutput.say(
+                    jsonOf: Refusal(failure: CommandFailure(.refused, reason: reason), report: report))
+            }
+            Transcript.complain("matriarch: \(reason)\n")
             return .refused
         }
+        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: report) }
         conversation.tell("no member found an obstacle; nothing was changed")
         return .done
     }
