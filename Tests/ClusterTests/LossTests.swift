@@ -227,13 +227,16 @@ extension RealPostgres {
             try Arena.trial { herd, trial in
                 let frozen = try herd.primary()
                 let postmaster = try frozen.process(.postmaster)
-                let keepers = [HerdNode.Part.agent, .guardian]
-                for part in keepers { try frozen.signal(SIGSTOP, part) }
+                // Both are found first: an agent that runs alone for a moment ends its silent guard.
+                let keepers = try [HerdNode.Part.agent, .guardian].map {
+                    try #require(try ProcessHandle(try frozen.process($0)))
+                }
+                for keeper in keepers { try keeper.signal(SIGSTOP) }
                 let others = herd.others(than: frozen)
                 try herd.until(.primary(isNot: frozen.name), seenBy: others, within: Arena.patience)
                 #expect(Processes.isAlive(postmaster), "without it this shows nothing")
                 try trial.writesGoOn()
-                for part in keepers { try frozen.signal(SIGCONT, part) }
+                for keeper in keepers { try keeper.signal(SIGCONT) }
                 try herd.until(.replica(frozen.name), seenBy: others, within: Arena.patience)
                 try trial.expectNothingLost()
             }
