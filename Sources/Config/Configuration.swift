@@ -39,6 +39,8 @@ public struct Configuration: Hashable, Sendable {
     public var stateDirectory = "/var/lib/matriarch/state"
     public var runtimeDirectory = "/run/matriarch"
     public var postgresBinDirectory = ""
+    /// Nil while `postgres_bin_directory` is not set.
+    public var namedBinDirectory: String? { isSet("postgres_bin_directory") ? postgresBinDirectory : nil }
 
     // Addresses and ports
     public var listenAddress = "*"

@@ -33,6 +33,8 @@ public enum CommandID: String, CaseIterable, Sendable {
     case backupVerify = "backup verify"
     case restore = "restore"
     case upgrade = "upgrade"
+    case upgradeFinish = "upgrade finish"
+    case upgradeRollback = "upgrade rollback"
     case secretCreate = "secret create"
     case secretRotate = "secret rotate"
     case passwordRotate = "password rotate"

@@ -23,7 +23,7 @@ public struct GuardProgram: Sendable {
     public let executable: String
     public let runtimeDirectory: String
     public let dataDirectory: String
-    public let postgres: String
+    public var postgres: String
     /// Where Postgres's own output goes; nil leaves it on the guard's.
     public let logFile: String?
 

@@ -42,6 +42,7 @@ public struct Node: Sendable {
     var syncReplication = SyncReplication()
     var slots: Slots
     var archiving = Archiving()
+    var upgrading: Upgrading
     var requests = Requests()
     var announcer = Announcer()
 
@@ -88,7 +89,9 @@ public struct Node: Sendable {
         joining = Joining(hintedPeers: durable.origin?.peers ?? [])
         failover = Failover(pause: durable.hard.committed?.document.pause, now: now)
         slots = Slots(now: now)
+        upgrading = Upgrading(view.upgrade, now: now)
         pulse = Pulse(now: now)
+        peers.admitPositions(of: systemToTell)
     }
 
     /// The committed document: the only one that actions on Postgres may derive from.
@@ -239,6 +242,7 @@ public struct Node: Sendable {
             view = DocumentView(raft.hard, for: me, instance)
             if let former { noteLostBranches(of: former) }
             if former?.document.generation != document?.generation { archiving.generationChanged() }
+            followUpgrade(after: former?.document)
         }
         for effect in ordered { carryOut(effect) }
         if case .candidate = raft.role { peers.campaigning(at: now) }
@@ -358,11 +362,14 @@ public struct Node: Sendable {
         case .promote:
             slots.becomingPrimary()
             archiving.becomingPrimary()
-        case .stop: if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
+        case .stop:
+            if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
+            if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
-        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom:
+        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
+            .upgrade:
             break
         }
         // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
@@ -404,6 +411,7 @@ public struct Node: Sendable {
         case .archive: concludeArchiveRound(outcome)
         case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
         case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
+        case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
         case .initialize: break
         }
     }

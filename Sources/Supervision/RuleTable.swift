@@ -8,12 +8,18 @@ extension Rule {
         // A primary that hangs, or cannot write its state file, makes way.
         hungFence, halfStopped, doomedRelease, unprovenDeath, unwrittenRelease, unwrittenHandover,
         // The rules below must not disturb what is under way.
-        callOffCopy, orderRunning, recordOnItsWay, postgresUnknown,
+        callOffCopy, callOffUpgrade, orderRunning, recordOnItsWay, postgresUnknown,
         // An operator stops the node or restarts its Postgres.
         stopAfterHandover, stopPostgres, announceRelease, stopRelease, stopped, restartPostgres,
-        // Bootstrap, and nodes or data that do not belong to the cluster.
-        noCluster, removed, notAMember, unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit,
-        foundValid, foundWait, foundingLeftover, foreignData,
+        // Nodes that do not belong to a cluster.
+        noCluster, removed, notAMember,
+        // A major upgrade: the leader moves it on, and each member brings its data in line.
+        abandonUpgrade, prepareUpgrade, holdClients, stopForUpgrade, beginConversion, convert, switchVersion,
+        rollBackVersion, undoUpgrade, tidyUpgrade, relink, awaitUpgrade, stopOtherSystem, install,
+        leaveToOwnSystem, keepReserve, cloneOtherSystem,
+        // Bootstrap, and data that does not belong to the cluster.
+        unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit, foundValid, foundWait,
+        foundingLeftover, foreignData,
         // Primaries and standbys look after a disk that fills.
         makeRoom,
         // The primary on record keeps its role or takes it up again.
@@ -29,7 +35,7 @@ extension Rule {
         intentPrimary, limitWrites, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance,
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
         changeCascades, mendSlots,
-        noteCertificates, stepTLS, retireKeys, retirePasswords, tendArchive, primary,
+        noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive, primary,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,
         // Failover: the leader chooses and promotes.

@@ -120,13 +120,14 @@ extension RealPostgres {
             expect(try dryRun(on: node), 1, "the superuser that initdb made: dba")
         }
 
-        @Test("Wrong words are refused, a silent member is an obstacle, and leftovers are removed")
+        @Test("Wrong words are refused, a member that is away is named, and leftovers are removed")
         func troubles() throws {
             try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
                 let primary = try herd.primary()
                 let standby = herd.others(than: primary)[0]
                 expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 18")
-                expect(try primary.command("upgrade", "--to", major), 1, "add --dry-run")
+                expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "say --yes to agree")
+                expect(try primary.command("upgrade", "finish"), 1, "has had no upgrade")
                 expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "name a later version")
                 expect(
                     try primary.command("upgrade", "--to", major, "--bin-directory", "/none", "--dry-run"), 1,
@@ -140,7 +141,9 @@ extension RealPostgres {
                 }
 
                 try standby.kill(.agent)
-                expect(try dryRun(on: primary), 1, "on \(standby.name): its agent does not answer")
+                let isAway = Condition("it is away") { $0.member(standby.name)?.reachable == false }
+                try herd.until(isAway, seenBy: [primary])
+                expect(try dryRun(on: primary), 0, "on \(standby.name): it is away", "only way back is a backup")
                 try herd.machine.makeDirectory(standby.dataDirectory + ".rehearsal")
                 try standby.start()
                 try herd.until("the next agent removes the files") { !hasLeftovers(standby) }

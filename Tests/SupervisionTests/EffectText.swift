@@ -102,6 +102,7 @@ enum EffectText {
         case .makeRoom(let plan):
             "make room on \(plan.path)" + (plan.checkpoints ? ", checkpoint" : "")
                 + (plan.onlyWriter.map { ", only \($0) writes" } ?? "")
+        case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"

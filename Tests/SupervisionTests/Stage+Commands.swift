@@ -182,6 +182,7 @@ extension Stage {
         let wanted = command.has("background")
         let isMeant: (OrderKind) -> Bool = {
             if command.has("room") { return $0 == .makeRoom }
+            if command.has("upgrade") { return $0.lane == .upgrade }
             return command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
         }
         guard let place = orders.firstIndex(where: { isMeant($0.order.kind) }) else {
@@ -244,7 +245,28 @@ extension Stage {
         case .promote: postgres.state = .primary
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
+        case .upgrade(let plan): succeed(plan)
         case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom: break
+        }
+    }
+
+    /// The new data of an upgrade has the system identifier 8.
+    private func succeed(_ plan: UpgradePlan) {
+        func reach(_ step: UpgradeStage.Step, system: UInt64? = 8) {
+            postgres.upgrade = UpgradeStage(
+                id: plan.id, major: plan.programs.major, step: step, system: system)
+        }
+        switch plan.step {
+        case .prepare: reach(.prepared, system: nil)
+        case .convert: reach(.converted)
+        case .relink: reach(.relinked)
+        case .undo: reach(.begun, system: nil)
+        case .install:
+            reach(.installed)
+            let start = Position(timeline: 1, lsn: LSN(0x900_0000))
+            (postgres.systemIdentifier, postgres.position, postgres.settled) = (8, start, start)
+        case .tidy: postgres.upgrade = nil
+        case .tend: break
         }
     }
 
@@ -426,6 +448,12 @@ extension Stage {
             return .forceQuorum(
                 region: command["region"], missing: Words(command).names("without"), consent(command))
         case "release": return .release(dryRun: command.has("dry-run"))
+        case "upgrade":
+            let major: Int = try command.number("to")
+            return .upgrade(
+                request: .begin(major: major, programs: nil, at: 0, dryRun: command.has("dry-run")))
+        case "upgrade-finish": return .upgrade(request: .finish(dryRun: command.has("dry-run")))
+        case "upgrade-rollback": return .upgrade(request: .rollBack(dryRun: command.has("dry-run")))
         case "call-off": return .callOff
         case "backup": return .backup(backupChange(command))
         case "configure": return .configure(try change(command))

@@ -47,6 +47,13 @@ public struct ClusterView: Decodable, Sendable {
         public var need: Int
     }
 
+    public struct Upgrade: Decodable, Sendable {
+        public var id: String
+        public var phase: String
+        public var reserve: String?
+        public var failure: String?
+    }
+
     public var cluster: String
     public var systemIdentifier: String?
     public var primaryRegion: String?
@@ -59,9 +66,11 @@ public struct ClusterView: Decodable, Sendable {
     public var leaseLeftMilliseconds: Int?
     public var synchronous: Synchronous
     public var members: [Member]
+    public var upgrade: Upgrade?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members
+        case upgrade
         case systemIdentifier = "system_identifier"
         case primaryRegion = "primary_region"
         case leaseLeftMilliseconds = "lease_left_ms"

@@ -141,6 +141,7 @@ enum Describe {
         case .fetchSlots: "fetch slots"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"
+        case .upgrade(let plan): "\(order.name) of upgrade \(plan.id)"
         case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
         }
     }

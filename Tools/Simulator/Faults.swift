@@ -34,6 +34,7 @@ final class Faults {
             begin()
         }
         if count == 0, world.options.deadMemberRemoval != nil { letBackTheDead() }
+        if drawn == 0, world.options.faults[.upgrade] != nil { finishUpgrades() }
         if drawn == 0, world.options.faults[.changeSecurity] != nil { handOutSecret() }
     }
 
@@ -70,7 +71,7 @@ final class Faults {
         return .milliseconds(100) + random.duration(upTo: longest.scaled(by: scale))
     }
 
-    private func bring(_ fault: Options.Fault) {
+    func bring(_ fault: Options.Fault) {
         switch fault {
         case .killAgent, .pauseAgent, .killPostmaster, .killGuard, .pauseGuardAndAgent: bringToProcess(fault)
         case .crashMachine, .crashEverything, .pauseMachine, .suspendMachine, .jumpClock, .stallDisk:
@@ -81,6 +82,7 @@ final class Faults {
             .pauseHerd, .switchoverToSpare, .forceFailover, .forceQuorum, .moveRegion, .changeSettings:
             changeMembers(fault)
         case .changeSecurity: changeSecurity()
+        case .upgrade: upgrade()
         case .breakArchive: world.archive.failsUntil = world.now + spell() * 4
         case .putBack: putBack()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)

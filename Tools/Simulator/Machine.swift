@@ -189,7 +189,7 @@ final class Machine {
     /// Another machine takes this one's place under its name: empty disks, a new identity, the same address.
     func replace() {
         loseState()
-        postgres.directory = nil
+        (postgres.directory, postgres.upgrade) = (nil, nil)
         repairDisk()
         isForeign = false
         world.note(self, "replaced by an empty machine")

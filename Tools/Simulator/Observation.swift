@@ -96,7 +96,7 @@ enum Checkers {
             GuardChecker(), HistoryChecker(), PromotionChecker(), FreezeChecker(), OrderChecker(),
             VoteChecker(),
             LeaseChecker(), FoundingChecker(), ConductChecker(), PauseChecker(), DurabilityChecker(),
-            RegionChecker(), StandbyChecker(), SecretChecker(), ReleaseChecker(),
+            RegionChecker(), StandbyChecker(), SecretChecker(), ReleaseChecker(), UpgradeChecker(),
         ]
     }
 }

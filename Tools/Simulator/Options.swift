@@ -37,12 +37,16 @@ public struct Options: Hashable, Sendable {
         case changeSettings
         case changeSecurity
         case breakArchive
+        case upgrade
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
-            [.forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive]
-                .contains(self)
+            [
+                .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
+                .upgrade,
+            ]
+            .contains(self)
         }
     }
 
@@ -158,6 +162,7 @@ extension Options {
         options.drawSettings(seed: seed)
         options.drawSecurity(seed: seed)
         options.drawArchive(seed: seed)
+        options.drawUpgrades(seed: seed)
         return options
     }
 
@@ -195,6 +200,13 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x4152_4348_4956)
         archives = random.chance(0.3)
         if archives, faultInterval != nil { faults[.breakArchive] = Int.random(in: 2...12, using: &random) }
+    }
+
+    /// The archive's model knows one history only.
+    private mutating func drawUpgrades(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5550_4752_4144)
+        guard faultInterval != nil, !archives, random.chance(0.25) else { return }
+        faults[.upgrade] = Int.random(in: 4...16, using: &random)
     }
 
     private mutating func drawDurability(seed: UInt64) {

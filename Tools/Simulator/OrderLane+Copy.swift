@@ -12,7 +12,7 @@ extension OrderLane {
             return after(.milliseconds(50)) { done(.failed(refusal)) }
         }
         let time = world.options.cloneTime / 4 + world.random.duration(upTo: world.options.cloneTime)
-        isCloning = true
+        (isCloning, postgres.upgrade) = (true, nil)
         let atOnce = world.machines.count { $0.agent.lane?.isCloning == true }
         world.tally.clonesAtOnce = max(world.tally.clonesAtOnce, atOnce)
         copy(from: source, job, for: time) { [self] trouble in
@@ -85,7 +85,7 @@ extension OrderLane {
             systemIdentifier: theirs.systemIdentifier, log: theirs.log,
             files: WALFiles(from: world.archive.number(of: theirs.log.end)), marker: nil,
             stoppedCleanly: false,
-            checkpointTimeline: theirs.checkpointTimeline, configuration: configuration)
+            checkpointTimeline: theirs.checkpointTimeline, configuration: configuration, major: theirs.major)
     }
 
     /// Why the source won't give a copy; nil when it will.

@@ -20,6 +20,7 @@ final class PostgresModel {
         var isDamaged = false
         /// Another manager ran it last.
         var isAdopted = false
+        var major = 15
     }
 
     enum Phase { case recovering, standby, promoting, primary, stopping }
@@ -72,6 +73,7 @@ final class PostgresModel {
     unowned let machine: Machine
     let postmaster = Process("postmaster")
     var directory: Directory?
+    var upgrade: UpgradeFiles?
     var server: Server?
     /// Killed processes that are not all gone yet; true while one of them may still write.
     private(set) var isDying = false
@@ -110,6 +112,9 @@ final class PostgresModel {
 
     func start(asPrimary: Bool, _ configuration: ManagedConfiguration) {
         if directory?.isTorn == true { world.fail("torn data", "\(machine.id) starts what a rewind tore") }
+        if upgrade?.stage.step.barsOldData == true {
+            world.fail("torn data", "\(machine.id) starts data that pg_upgrade has worked on")
+        }
         directory?.configuration = configuration
         let wasClean = directory?.stoppedCleanly ?? true
         directory?.stoppedCleanly = false
@@ -318,7 +323,9 @@ final class PostgresModel {
         report.foundingMarker = directory.marker
         report.isTorn = directory.isTorn
         report.checkpointTimeline = directory.checkpointTimeline
-        report.version = "15.18"
+        report.version = "\(directory.major).18"
+        report.upgrade = upgrade?.stage
+        if upgrade?.stage.step.barsOldData == true { return report }
         guard let server else {
             // Of a standby, and after a crash, the control file tells a lower bound only: here, where the
             // timeline began.

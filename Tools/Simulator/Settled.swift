@@ -14,6 +14,9 @@ enum Settled {
         guard let document = world.newestCommitted?.document, document.primary?.member == primary.id else {
             return "\(primary.id) takes writes and the document names another"
         }
+        if let upgrade = document.upgrade, upgrade.phase.isUndecided || upgrade.phase.holdsClients {
+            return upgrade.summary
+        }
         for machine in world.machines where machine !== primary && !machine.isForeign {
             guard machine.hardware.isAlive else { continue }
             guard machine.agent.process.isRunning else { return "the agent of \(machine.id) does not run" }

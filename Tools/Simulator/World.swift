@@ -11,6 +11,8 @@ final class World {
     var random: SeededRandom
     var network: Network
     var wal = WriteAheadLog()
+    /// The first branch of the data that each pg_upgrade made, by its system identifier.
+    var upgraded: [UInt64: Int] = [:]
     var archive: Archive
     private(set) var machines: [Machine] = []
     var clients: Clients
@@ -187,6 +189,8 @@ final class World {
         /// The most that were under way at one time.
         var clonesAtOnce = 0
         var rewinds = 0
+        var upgrades = 0
+        var rollbacks = 0
         /// Machines whose disk was put back to an older copy.
         var putBacks = 0
         /// Why a primary opened last, as its own event says.

@@ -46,12 +46,14 @@ enum DataDirectory {
         }
         let version = try version(instance)
         let binaries = try binaryVersion(instance)
-        guard version == binaries else {
+        // An upgrade or a clone changes both under the marker.
+        guard version == binaries || Files.exists(instance.tornMarker) else {
             let bin = instance.binDirectory
             throw PostgresError.refused(
                 directory,
                 "it was made by Postgres \(version), but \(bin) has Postgres \(binaries): set "
-                    + "postgres_bin_directory to version \(version)'s, or upgrade with pg_upgrade")
+                    + "postgres_bin_directory to version \(version)'s; `matriarch upgrade` changes the version"
+            )
         }
     }
 
@@ -70,6 +72,9 @@ enum DataDirectory {
         if Files.exists(instance.tornMarker) {
             throw PostgresError.refused(
                 instance.dataDirectory, "a rewind of it was interrupted: it must be cloned again")
+        }
+        if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
+            throw PostgresError.refused(instance.dataDirectory, "pg_upgrade has begun to work on it")
         }
     }
 

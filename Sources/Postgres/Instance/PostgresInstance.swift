@@ -4,7 +4,13 @@ internal import Platform
 /// The paths and fixed settings of the local Postgres: all that is known of it before it runs.
 public struct PostgresInstance: Hashable, Sendable {
     public var dataDirectory: String
-    public var binDirectory: String
+    /// Where the programs are now. A value that is set here counts whatever an upgrade has recorded.
+    public var binDirectory: String {
+        get { programsFile?.directory ?? configuredBinDirectory }
+        set { (configuredBinDirectory, programsFile) = (newValue, nil) }
+    }
+    private(set) var configuredBinDirectory: String
+    public var programsFile: ProgramsFile?
     /// Where `pg_wal` lies, when the operator wants it on a disk of its own.
     public var walDirectory: String?
     /// The value of `tuning_memory`, in bytes.
@@ -36,7 +42,7 @@ public struct PostgresInstance: Hashable, Sendable {
         port: Int, listenAddresses: String, clusterName: String, adminRole: String
     ) {
         self.dataDirectory = dataDirectory
-        self.binDirectory = binDirectory
+        configuredBinDirectory = binDirectory
         self.runtimeDirectory = runtimeDirectory
         self.socketDirectory = socketDirectory
         self.port = port

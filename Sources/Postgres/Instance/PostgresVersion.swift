@@ -21,6 +21,8 @@ struct PostgresVersion {
         case upgradeKeepsLogicalReplication
         /// `initdb` turns data checksums on unless it is told not to.
         case checksumsByDefault
+        /// `pg_upgrade` to this version keeps most of the planner's statistics.
+        case upgradeKeepsStatistics
 
         /// The first major version that has the feature.
         var since: Int {
@@ -33,6 +35,7 @@ struct PostgresVersion {
             case .slotPositionsSavedAtShutdown: 17
             case .upgradeKeepsLogicalReplication: 17
             case .checksumsByDefault: 18
+            case .upgradeKeepsStatistics: 18
             }
         }
     }

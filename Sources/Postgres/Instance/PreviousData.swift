@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// The data that a clone replaced. It is kept in `<data_directory>.previous` until the clone is valid; its
+/// The data that a clone or a major upgrade replaced. It is kept in `<data_directory>.previous` until the clone is valid; its
 /// WAL and its tablespaces stay on their disks.
 struct PreviousData {
     let instance: PostgresInstance
@@ -51,7 +51,16 @@ struct PreviousData {
 
     var exists: Bool { Files.exists(instance.previousDirectory) || !keptWAL.isEmpty }
 
+    /// The major version of the old data; nil when there is none.
+    var version: String? {
+        (try? Files.readText(instance.previousDirectory + "/PG_VERSION", limit: 64))?.filter(\.isNumber)
+    }
+
+    /// - Parameter version: that of the data which stays.
     func remove(version: String) throws {
+        if let own = self.version, own != version {
+            for space in Tablespace.linked(from: instance.previousDirectory) { try space.remove(own) }
+        }
         try Tablespace.discard(
             of: instance.previousDirectory, staying: instance.dataDirectory, version: version)
         for directory in keptWAL { try Files.removeTree(directory) }

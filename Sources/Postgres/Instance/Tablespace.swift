@@ -46,6 +46,11 @@ struct Tablespace: Hashable {
         ((try? Files.list(directory)) ?? []).filter { $0.hasPrefix("PG_\(version)_") }.sorted()
     }
 
+    /// Removes what Postgres of this version keeps in the tablespace.
+    func remove(_ version: String) throws {
+        for name in Self.contents(path, version: version) { try Files.removeTree("\(path)/\(name)") }
+    }
+
     /// The argument that makes pg_basebackup write the tablespace to the staging directory.
     var mapping: String {
         func escaped(_ path: String) -> String {
@@ -93,10 +98,7 @@ struct Tablespace: Hashable {
         let used = Set((staying.map { linked(from: $0) } ?? []).map(\.path))
         for space in linked(from: directory) {
             try Files.removeTree(space.previous)
-            if used.contains(space.path) { continue }
-            for name in contents(space.path, version: version) {
-                try Files.removeTree("\(space.path)/\(name)")
-            }
+            if !used.contains(space.path) { try space.remove(version) }
         }
     }
 }

@@ -50,6 +50,7 @@ extension OperationContext {
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
         case .makeRoom(let plan): try MakeRoom(plan: plan).run(in: self, survey: &found.diskSurvey)
+        case .upgrade(let plan): try UpgradeStep(plan: plan, context: self).run()
         }
         return .done
     }

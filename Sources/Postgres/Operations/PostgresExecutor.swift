@@ -18,10 +18,13 @@ public final class PostgresExecutor {
     private let background: OperationLane
     private let checkpoints: OperationLane
     private let archive: OperationLane
+    private let upgrade: OperationLane
     private let verified = Verified()
     private var running: [JobID: Cancellation] = [:]
     /// Ends the `ArchiveRest` that may be running.
     private var rest = Cancellation()
+    /// How a standby gets the primary's files in a major upgrade.
+    public var parcels: ParcelSource?
 
     public init(
         instance: PostgresInstance, guardEndpoint: GuardEndpoint, loop: EventLoop,
@@ -37,6 +40,7 @@ public final class PostgresExecutor {
         background = try OperationLane("pg-background", loop, instance, keepsSession: false)
         checkpoints = try OperationLane("pg-checkpoint", loop, instance, keepsSession: false)
         archive = try OperationLane("pg-archive", loop, instance, keepsSession: false)
+        upgrade = try OperationLane("pg-upgrade", loop, instance, keepsSession: false)
     }
 
     /// Begins an operation.
@@ -66,9 +70,11 @@ public final class PostgresExecutor {
             case .background: background
             case .checkpoint: checkpoints
             case .archive: archive
+            case .upgrade: upgrade
             }
         do {
-            let work = lane.work(order, instance, guardEndpoint, verified, cancellation, forwarder.tell)
+            let work = lane.work(
+                order, instance, guardEndpoint, verified, parcels, cancellation, forwarder.tell)
             try lane.thread.submit(work) { [weak self] outcome in
                 self?.running[job] = nil
                 if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
@@ -139,6 +145,7 @@ public final class PostgresExecutor {
         background.thread.stop()
         checkpoints.thread.stop()
         archive.thread.stop()
+        upgrade.thread.stop()
     }
 }
 
@@ -163,14 +170,14 @@ private final class OperationLane: @unchecked Sendable {
 
     func work(
         _ order: PostgresOrder, _ instance: PostgresInstance, _ guardEndpoint: GuardEndpoint,
-        _ verified: Verified,
+        _ verified: Verified, _ parcels: ParcelSource?,
         _ cancellation: Cancellation, _ tell: @escaping @Sendable (OperationMessage) -> Void
     ) -> @Sendable () -> PostgresOutcome {
         { [self] in
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified,
                 cancellation: cancellation, tell: tell,
-                statusQuery: statusQuery)
+                statusQuery: statusQuery, parcels: parcels)
             defer { if !keepsSession { statusQuery.disconnect() } }
             return context.outcome(of: order)
         }

@@ -20,12 +20,19 @@ final class Verified: Sendable {
         var lastStart: Int64?
         /// Runs in a row that ended with a crash soon after their start.
         var shortRuns = 0
+        var analyzedUpgrade: String?
     }
 
     private let state = Mutex(State())
-    /// Held by a clone from its start to its end, and by whatever removes the leftovers of clones. They run
-    /// in different lanes.
+    /// Held by a clone and by a step of an upgrade from start to end, and by whatever removes their
+    /// leftovers. They run in different lanes.
     let cloneFiles = Mutex(())
+
+    /// The data is now that of another major version.
+    func forgetData() { state.withLock { $0 = State() } }
+
+    var analyzedUpgrade: String? { state.withLock { $0.analyzedUpgrade } }
+    func note(analyzedUpgrade id: String) { state.withLock { $0.analyzedUpgrade = id } }
 
     var credentials: Credentials? { state.withLock { $0.credentials } }
     func note(_ credentials: Credentials) { state.withLock { $0.credentials = credentials } }

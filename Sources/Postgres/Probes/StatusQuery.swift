@@ -42,6 +42,24 @@ final class StatusQuery {
     /// count as unresponsive.
     func look() -> PostgresReport? {
         upkeep = (false, false)
+        // This is read first: the stage changes before the data does, and the servers of pg_upgrade are not
+        // this member's Postgres.
+        let upgrade = Result { try UpgradeFiles(instance: instance).record() }
+        var report: PostgresReport?
+        switch upgrade {
+        case .success(let record?) where record.stage.step.barsOldData:
+            report = PostgresReport(state: .stopped, takenAt: Self.now)
+            report?.systemIdentifier = record.formerSystem
+        case .success: report = lookAtServer()
+        case .failure(let error):
+            report = lookAtServer()
+            if report?.state == .stopped { report?.unusable = "\(error)" }
+        }
+        report?.upgrade = try? upgrade.get()?.stage
+        return report
+    }
+
+    private func lookAtServer() -> PostgresReport? {
         defer { if session?.isBorrowed == true { disconnect() } }
         guard let postmaster = postmaster() else { return remember(stopped()) }
         let isOld = session != nil

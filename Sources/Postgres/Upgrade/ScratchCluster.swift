@@ -1,68 +1,47 @@
 internal import Glibc
 internal import Platform
 
-/// A throwaway data directory beside the member's own. Its server has no network and no background workers,
-/// and only the agent's user can reach its socket.
+/// A data directory in a `ScratchPlace`. Its server has no network and no background workers, and only the
+/// agent's user can reach its socket.
 struct ScratchCluster {
     let instance: PostgresInstance
 
     private static let programTimeout = Duration.seconds(3600)
     private static let startTimeout = Duration.seconds(60)
-    private static let settings = [
+    static let quietSettings = [
         ("listen_addresses", ""), ("max_worker_processes", "0"), ("max_logical_replication_workers", "0"),
-        ("autovacuum", "off"), ("max_wal_size", "64MB"), ("min_wal_size", "32MB"), ("lc_messages", "C"),
-    ]
+        ("autovacuum", "off"), ("lc_messages", "C"),
+    ].map { SettingLine($0, $1) }
 
-    static func place(beside member: PostgresInstance) -> String { member.dataDirectory + ".rehearsal" }
+    private var place: String { Files.directory(of: instance.dataDirectory) }
 
-    /// Not in `place`, whose path may be too long for a socket.
-    private static func sockets(of member: PostgresInstance) -> String {
-        member.runtimeDirectory + "/rehearsal"
+    /// Makes nothing but the place's directories.
+    init(_ name: String, in place: ScratchPlace, programs: String, port: Int, role: String) throws {
+        for directory in [place.directory, place.sockets] { try Files.makeDirectory(directory) }
+        instance = PostgresInstance(
+            dataDirectory: "\(place.directory)/\(name)", binDirectory: programs,
+            runtimeDirectory: place.sockets, socketDirectory: place.sockets, port: port, listenAddresses: "",
+            clusterName: name, adminRole: role)
     }
 
-    /// Also ends the servers that `pg_upgrade` has left running.
-    static func removeAll(beside member: PostgresInstance) throws {
-        let place = place(beside: member)
-        if Files.isDirectory(place) {
-            for path in try Files.list(place).map({ "\(place)/\($0)" }) where Files.isDirectory(path) {
-                try endServer(in: path)
-            }
-        }
-        try Files.removeTree(sockets(of: member))
-        try Files.removeTree(place)
-    }
-
-    /// A server that is told to quit releases its shared memory. One that is killed does not.
-    private static func endServer(in directory: String) throws {
-        let deadline = Deadline.after(startTimeout)
-        for process in try ProcessTable.processes(inDirectory: directory)
-        where ProcessTable.program(process.pid)?.path.hasSuffix("/postgres") == true {
-            try ProcessHandle(process)?.signal(SIGQUIT)
-        }
-        while try !ProcessTable.processes(inDirectory: directory).isEmpty, !Deadline.isPast(deadline) {
-            Deadline.pause(.milliseconds(20))
-        }
-        _ = try ProcessTable.killAll(
-            inDirectory: directory, uid: OwnUser.uid, until: Deadline.after(startTimeout))
+    /// An empty cluster for a rehearsal, which keeps little WAL.
+    init(_ name: String, beside member: PostgresInstance, programs: String, like source: UpgradeSource) throws
+    {
+        try self.init(
+            name, in: UpgradeCheck(member).place, programs: programs, port: member.port,
+            role: source.firstRole)
+        let small = [SettingLine("max_wal_size", "64MB"), SettingLine("min_wal_size", "32MB")]
+        try initialize(like: source, settings: source.neededSettings + Self.quietSettings + small)
     }
 
     /// Runs `initdb` as it was run for the source.
-    init(_ name: String, beside member: PostgresInstance, programs: String, like source: UpgradeSource) throws
-    {
-        let (place, sockets) = (Self.place(beside: member), Self.sockets(of: member))
-        for directory in [place, sockets] { try Files.makeDirectory(directory) }
-        instance = PostgresInstance(
-            dataDirectory: "\(place)/\(name)", binDirectory: programs, runtimeDirectory: sockets,
-            socketDirectory: sockets, port: member.port, listenAddresses: "", clusterName: name,
-            adminRole: source.firstRole)
+    func initialize(like source: UpgradeSource, settings: [SettingLine], _ arguments: [String] = []) throws {
         let without = instance.version.has(.checksumsByDefault) ? ["--no-data-checksums"] : []
         try run(
             "initdb",
-            ["-D", instance.dataDirectory, "-U", source.firstRole, "--auth=trust", "--no-sync"]
-                + source.locale
-                + (source.hasChecksums ? ["--data-checksums"] : without))
-        let lines = source.neededSettings + Self.settings.map { SettingLine($0, $1) }
-        _ = try Files.append(instance.data("postgresql.conf"), SettingLine.text(of: lines))
+            ["-D", instance.dataDirectory, "-U", source.firstRole, "--auth=trust", "--no-sync"] + arguments
+                + source.locale + (source.hasChecksums ? ["--data-checksums"] : without))
+        _ = try Files.append(instance.data("postgresql.conf"), SettingLine.text(of: settings))
     }
 
     var parameters: [String: String] {
@@ -76,7 +55,7 @@ struct ScratchCluster {
     func running<Result>(_ work: (Session) throws -> Result) throws -> Result {
         let arguments =
             ["-D", instance.dataDirectory, "-F", "-p", String(instance.port), "-k", instance.socketDirectory]
-        let server = try spawn("postgres", arguments, deathSignal: SIGQUIT)
+        let server = try instance.spawn("postgres", arguments, deathSignal: SIGQUIT)
         let result = Swift.Result { try work(try awaitSession(of: server)) }
         try server.signal(SIGINT)
         let exit = server.wait(until: Deadline.after(Self.startTimeout))
@@ -99,31 +78,69 @@ struct ScratchCluster {
         .refused(doing, PostgresInstance.lastLines(server.captured(.error)))
     }
 
-    /// Runs one of this version's programs to its end. It ends with the agent too.
-    func attempt(_ name: String, _ arguments: [String]) throws -> (isSuccess: Bool, said: String) {
-        let child = try spawn(name, arguments, deathSignal: SIGKILL)
-        guard let exit = child.wait(until: Deadline.after(Self.programTimeout)) else {
-            try child.signal(SIGKILL)
-            _ = child.wait(until: Deadline.after(Self.startTimeout))
-            throw PostgresError(.timedOut, name)
-        }
-        return (exit.isSuccess, child.captured(.output) + child.captured(.error))
-    }
-
     /// - Returns: what the program said.
     @discardableResult
     func run(_ name: String, _ arguments: [String]) throws -> String {
-        let (isSuccess, said) = try attempt(name, arguments)
+        let (isSuccess, said) = try instance.attempt(name, arguments, within: Self.programTimeout)
         guard isSuccess else { throw PostgresError.refused(name, PostgresInstance.lastLines(said)) }
         return said
     }
 
-    private func spawn(_ name: String, _ arguments: [String], deathSignal: Int32) throws -> ChildProcess {
+    /// Runs `pg_upgrade --link` into this cluster, without a flush. It takes as long as the schema needs.
+    ///
+    /// - Parameter old: the old data directory, or a directory with its settings.
+    /// - Returns: why it failed; nil when it succeeded.
+    func upgrade(from old: String, programs: String, _ cancellation: Cancellation? = nil) throws -> String? {
+        let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)
+        let (isSuccess, said) = try instance.attempt(
+            "pg_upgrade",
+            [
+                "--link", "--no-sync", "--jobs=\(jobs)", "--username=\(instance.adminRole)",
+                "--socketdir=\(instance.socketDirectory)", "--old-bindir=\(programs)", "--old-datadir=\(old)",
+                "--new-bindir=\(instance.binDirectory)", "--new-datadir=\(instance.dataDirectory)",
+            ], within: nil, cancellation)
+        return isSuccess ? nil : try upgradeFailure(said)
+    }
+
+    /// What `pg_upgrade` said after its last step that went well, and the files that it points to. Those are
+    /// gone when the operator reads this.
+    private func upgradeFailure(_ said: String) throws -> String {
+        let lines = said.split(separator: "\n").reversed().prefix { !$0.hasSuffix(" ok") }.reversed()
+        var text = lines.filter { $0 != "Failure, exiting" }.joined(separator: " ")
+        for match in text.matches(of: #/[^\s"]+\.(?:txt|log)/#) {
+            let path = match.0.hasPrefix("/") ? String(match.0) : "\(place)/\(match.0)"
+            guard Files.exists(path) else { continue }
+            let content = try Files.readText(path, limit: 64 << 20).split(separator: "\n")
+            let shown = path.hasSuffix(".txt") ? content.prefix(20) : content.suffix(8)
+            text = text.replacing(match.0, with: "[\(shown.joined(separator: "; "))]")
+        }
+        return text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+    }
+}
+
+extension PostgresInstance {
+    /// Runs one of Postgres' programs beside the data directory to its end. It ends with the agent too.
+    func attempt(
+        _ name: String, _ arguments: [String], within limit: Duration?, _ cancellation: Cancellation? = nil
+    ) throws -> (isSuccess: Bool, said: String) {
+        let child = try spawn(name, arguments, deathSignal: SIGKILL)
+        let deadline = limit.map(Deadline.after) ?? .max
+        while !Deadline.isPast(deadline), cancellation?.isCancelled != true {
+            guard let exit = child.wait(until: Deadline.after(.milliseconds(100))) else { continue }
+            return (exit.isSuccess, child.captured(.output) + child.captured(.error))
+        }
+        try child.signal(SIGKILL)
+        _ = child.wait(until: Deadline.after(.seconds(5)))
+        try cancellation?.check(name)
+        throw PostgresError(.timedOut, name)
+    }
+
+    fileprivate func spawn(_ name: String, _ arguments: [String], deathSignal: Int32) throws -> ChildProcess {
         // A trial server must not speak to systemd in the agent's name.
         try ChildProcess.spawn(
-            executable: instance.program(name), arguments: arguments,
-            environment: PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" },
-            workingDirectory: Files.directory(of: instance.dataDirectory),
+            executable: program(name), arguments: arguments,
+            environment: Self.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" },
+            workingDirectory: Files.directory(of: dataDirectory),
             standardOutput: .capture(limit: 1 << 16), standardError: .capture(limit: 1 << 16),
             deathSignal: deathSignal)
     }

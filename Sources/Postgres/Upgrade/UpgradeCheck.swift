@@ -27,16 +27,25 @@ public struct UpgradeCheck: Sendable {
     private static let (mostFindings, longestText) = (50, 1500)
     /// Two data directories without catalogs, and their WAL.
     private static let spareBytes: UInt64 = 384 << 20
-    private static let programs = ["postgres", "initdb", "pg_upgrade", "pg_dumpall", "psql"]
+    static let programs = [
+        "postgres", "initdb", "pg_upgrade", "pg_dumpall", "psql", "vacuumdb", "pg_basebackup",
+        "pg_controldata",
+    ]
 
     private let instance: PostgresInstance
 
-    public init(_ instance: PostgresInstance) { self.instance = instance }
+    private let hasBackups: Bool
+
+    public init(_ instance: PostgresInstance, hasBackups: Bool = false) {
+        (self.instance, self.hasBackups) = (instance, hasBackups)
+    }
+
+    var place: ScratchPlace { ScratchPlace("rehearsal", beside: instance) }
 
     /// An agent has ended in the middle of a check.
-    public var hasLeftovers: Bool { Files.exists(ScratchCluster.place(beside: instance)) }
+    public var hasLeftovers: Bool { Files.exists(place.directory) }
 
-    public func removeLeftovers() throws { try ScratchCluster.removeAll(beside: instance) }
+    public func removeLeftovers() throws { try place.remove() }
 
     /// This call waits and must not run on the control thread.
     ///
@@ -69,28 +78,28 @@ public struct UpgradeCheck: Sendable {
         try removeLeftovers()
         try checkRoom(for: source)
         let new = try ScratchCluster("new", beside: instance, programs: programs, like: source)
+        if hasBackups { try checkBackupProgram(for: new.instance) }
         report.findings += try new.running { try lacks(of: $0, for: source, major) }
         guard rehearses, report.obstacles.isEmpty else { return }
         try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)
     }
 
     private func newPrograms(of major: Int, in directory: String?) throws -> String {
-        let (present, doing) = (instance.version.major, "looking for PostgreSQL \(major)")
+        let present = instance.version.major
         guard major > present else {
             throw PostgresError.refused("--to \(major)", "the data is of \(present): name a later version")
         }
         var new = instance
-        new.binDirectory =
-            directory ?? instance.binDirectory.replacing("\(present)/bin", with: "\(major)/bin")
-        let remedy = "install it on this member, or name its programs with --bin-directory"
-        if let missing = Self.programs.map(new.program).first(where: { !Files.exists($0) }) {
-            throw PostgresError.refused(doing, "\(missing) is missing: \(remedy)")
-        }
-        let found = try DataDirectory.binaryVersion(new)
-        guard found == String(major) else {
-            throw PostgresError.refused(doing, "\(new.binDirectory) has PostgreSQL \(found): \(remedy)")
-        }
+        let programs = PostgresPrograms(major: major, directory: directory)
+        new.binDirectory = try instance.find(programs, needing: Self.programs)
+        try new.checkWaitingCommits()
         return new.binDirectory
+    }
+
+    private func checkBackupProgram(for new: PostgresInstance) throws {
+        var tool = new
+        tool.backupProgram = instance.backupProgram
+        try PgBackRest(tool, stanza: "").checkVersion()
     }
 
     private func checkRoom(for source: UpgradeSource) throws {

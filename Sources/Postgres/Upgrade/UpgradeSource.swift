@@ -12,6 +12,9 @@ struct UpgradeSource {
     let locale: [String]
     /// What a server needs to load the schema.
     let neededSettings: [SettingLine]
+    /// What the control file and the WAL record, and slots need. Standbys and slots depend on these values.
+    let recordedSettings: [SettingLine]
+    let archiveMode: [SettingLine]
     /// The settings of Postgres itself that a file sets, each with its file and line.
     let settings: [(name: String, place: String)]
     /// What a copy of the schema does not show.
@@ -39,6 +42,14 @@ struct UpgradeSource {
                 and source = 'configuration file'
             """
         ).map { SettingLine($0[0], $0[1]) }
+        recordedSettings = try rows(
+            """
+            select name, setting from pg_settings
+            where name in ('wal_level', 'wal_log_hints', 'max_wal_senders', 'max_replication_slots',
+                'max_connections', 'max_prepared_transactions', 'track_commit_timestamp')
+            """
+        ).map { SettingLine($0[0], $0[1]) }
+        archiveMode = try rows("show archive_mode").map { SettingLine("archive_mode", $0[0]) }
         settings = try rows(
             """
             select name, sourcefile || ':' || sourceline from pg_file_settings

@@ -69,6 +69,9 @@ public enum ProxyDirective: Hashable, Sendable {
     /// There is no primary to send anybody to. The reason is shown to clients that are turned away.
     case hold(reason: String)
 
+    /// A hold for this reason outlasts the hold time. A proxy of release 0.2 takes it as any other.
+    public static let patientReason = "PostgreSQL is being upgraded"
+
     public var target: ProxyTarget? {
         if case .route(let route) = self { route.target } else { nil }
     }

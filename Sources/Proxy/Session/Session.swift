@@ -311,7 +311,14 @@ final class Session {
         setTimer(holdUntil) { $0.giveUpHolding() }
     }
 
-    private func giveUpHolding() { refuse(.nowhere(worker.purpose, worker.holdReason)) }
+    private func giveUpHolding() {
+        let reason = worker.holdReason
+        guard reason == ProxyDirective.patientReason, worker.options.holdTime > 0 else {
+            return refuse(.nowhere(worker.purpose, reason))
+        }
+        holdUntil = BootClock.now() + worker.options.holdTime
+        setTimer(holdUntil) { $0.giveUpHolding() }
+    }
 
     /// Resumes a hold that began in another worker or before a re-exec.
     func goOnHolding(until end: Int64) {

@@ -30,6 +30,7 @@ final class DocumentView: Sendable {
     let hasCascades: Bool
     let isReleased: Bool
     let diskLimit: Int?
+    let upgrade: MajorUpgrade?
 
     init(_ hard: HardState<ClusterDocument>, for me: MemberID, _ instance: Instance) {
         let document = hard.committed?.document
@@ -59,6 +60,7 @@ final class DocumentView: Sendable {
             document.map { !$0.cascades.isEmpty || $0.members.contains { $0.replicatesFrom != nil } } ?? false
         isReleased = document?.isReleased ?? false
         diskLimit = document?.diskReadOnlyAt
+        upgrade = document?.upgrade
     }
 
     /// Whether the committed document differs from the one that this view was computed from.

@@ -31,6 +31,7 @@ struct Jobs: Sendable {
     private(set) var background: Job?
     private(set) var checkpoint: Job?
     private(set) var archive: Job?
+    private(set) var upgrade: Job?
     /// At most one for each kind, the newest last. Two kinds that fail in turn keep their own backoff.
     private var failures: [Failure] = []
     private var nextID: JobID = 1
@@ -66,10 +67,8 @@ struct Jobs: Sendable {
     /// - Parameter error: nil when the order succeeded.
     /// - Returns: nil when no such job runs.
     mutating func finished(_ id: JobID, error: String?, at now: Instant) -> Job? {
-        guard let job = [background, checkpoint, archive, foreground].first(where: { $0?.id == id }) ?? nil
-        else {
-            return nil
-        }
+        let running = [background, checkpoint, archive, upgrade, foreground]
+        guard let job = running.first(where: { $0?.id == id }) ?? nil else { return nil }
         let (kind, count) = (job.order.kind, failureCount(of: job.order.kind))
         self[kind.lane] = nil
         forgetFailures(of: [kind])
@@ -96,6 +95,7 @@ struct Jobs: Sendable {
             case .background: background
             case .checkpoint: checkpoint
             case .archive: archive
+            case .upgrade: upgrade
             }
         }
         set {
@@ -104,6 +104,7 @@ struct Jobs: Sendable {
             case .background: background = newValue
             case .checkpoint: checkpoint = newValue
             case .archive: archive = newValue
+            case .upgrade: upgrade = newValue
             }
         }
     }

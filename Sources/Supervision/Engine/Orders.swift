@@ -43,6 +43,7 @@ extension Node {
         case .startStandby: announce(.startStandby)
         case .startPrimary: announce(.startPrimary)
         case .freeze: announce(.freeze)
+        case .upgrade: announce(.upgrade)
         }
     }
 
@@ -52,9 +53,8 @@ extension Node {
     }
 
     mutating func orderNoted(_ id: JobID, _ text: String) {
-        guard [jobs.foreground, jobs.background, jobs.archive].contains(where: { $0?.id == id }) else {
-            return
-        }
+        let noted = [jobs.foreground, jobs.background, jobs.archive, jobs.upgrade]
+        guard noted.contains(where: { $0?.id == id }) else { return }
         record(.note, .notice, "\(me): \(text)")
     }
 

@@ -34,7 +34,8 @@ extension Node {
         case .freeze(let term):
             if isMember(sender) { takeFreeze(term, from: sender) }
         case .frozen(let answer):
-            if isMember(sender) { leadership?.promotion.heard(answer, from: sender.member) }
+            guard isMember(sender), isOfThisSystem(answer, from: sender.member) else { return }
+            leadership?.promotion.heard(answer, from: sender.member)
         case .command(let id, let command):
             if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
         case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
@@ -79,7 +80,10 @@ extension Node {
     /// Takes the beacon, the report and the roster that come with a Raft message.
     private mutating func attend(_ envelope: Envelope, from sender: Sender) {
         if let report = envelope.report { hear(report, from: sender) }
-        guard let beacon = envelope.beacon, beacon.term >= raft.term else { return }
+        guard var beacon = envelope.beacon, beacon.term >= raft.term else { return }
+        if let system = beacon.system, system != document?.systemIdentifier {
+            beacon = Beacon(term: beacon.term, sequence: beacon.sequence)
+        }
         if let position = beacon.final {
             switchover.heardFinal(position, releasing: beacon.term)
             slots.heard(beacon)

@@ -243,6 +243,11 @@ extension Node {
             if document.isFresher(opened, than: known) { known = opened }
         }
         if let begun = document.furthestReservation, document.isFresher(begun, than: known) { known = begun }
+        if let upgrade = document.upgrade, upgrade.phase == .rolledBack, let end = upgrade.stoppedAt,
+            document.isFresher(end, than: known)
+        {
+            known = end
+        }
         return known
     }
 }

@@ -38,7 +38,7 @@ extension Node {
         if rollback.isRolledBack { return "it was restored to an older state" }
         if fence.report == nil { return "the guard does not answer" }
         if let unusable = postgres.report?.unusable { return unusable }
-        if postgres.report?.isTorn == true { return "a rewind of its data was interrupted" }
+        if postgres.report?.isTorn == true, !mustInstall { return "a rewind of its data was interrupted" }
         if isStopping { return "it is being stopped" }
         if let healthUnfit { return healthUnfit }
         // A member that leads already needs its state file only for changes.
@@ -48,6 +48,8 @@ extension Node {
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return foreign }
+        // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
+        if holdsOtherSystem { return isReserve ? nil : upgradeObjection }
         if let position = postgres.report?.position ?? postgres.report?.settled, isOnLostBranch(position) {
             return "its WAL is on a timeline abandoned by `matriarch quorum force`"
         }
@@ -63,7 +65,7 @@ extension Node {
     /// Why this member should not be handed the primary role now, region aside. The boot wait counts here,
     /// but does not bar a member from resuming its own role.
     var unfitToTakeOver: String? {
-        if let unfitAnywhere { return unfitAnywhere }
+        if let why = unfitAnywhere ?? upgradeObjection { return why }
         if postgres.state == .standby, let why = postgresObjection { return why }
         return raft.isBootWaiting
             ? "it has just started and waits for any lease that it granted before to expire" : nil
@@ -74,7 +76,7 @@ extension Node {
         guard let document, document.systemIdentifier != nil else {
             return document?.voters.all.firstIndex(of: me) ?? 0
         }
-        guard let mine = postgres.report?.position ?? postgres.report?.settled else {
+        guard let mine = postgres.report?.position ?? postgres.report?.settled, !holdsOtherSystem else {
             return document.voters.all.count
         }
         return peers.reports.count { heard in
@@ -97,6 +99,7 @@ extension Node {
         }
         if let failedPromotion { return failedPromotion }
         if isStopping { return "it is being stopped" }
+        if let upgradeObjection { return upgradeObjection }
         return postgresObjection ?? postgres.report?.unusable ?? healthUnfit ?? startFailure
     }
 

@@ -75,6 +75,7 @@ extension Node {
         guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
             return false
         }
+        if isHeldForUpgrade || mustUndo || mustInstall { return false }
         // Before its first commit, a leader may freeze only if it can't be the primary that resumes.
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }
@@ -140,6 +141,7 @@ extension Node {
             term: owed.term, verdict: verdict, dataState: store.data.state, unpromotable: unpromotable,
             isLastPrimary: document?.primary?.member == me, lastPrimary: peers.lastPrimary)
         answer.begunRecordEnd = postgres.report?.begunRecordEnd
+        answer.system = systemToTell
         if owed.leader == me {
             guard store.ledger.isDataDurable else { return failover.repeatFreezeAnswer() }
             leadership?.promotion.heard(answer, from: me)
@@ -154,6 +156,8 @@ extension Node {
         case .none, .cloning, .rewinding, .joining: return .noData
         case .valid: if store.data.isStray == true { return .noData }
         }
+        if mustInstall || mustUndo { return .pending("an upgrade is changing its data") }
+        if holdsOtherSystem { return .noData }
         guard let guardReport = fence.report else { return .pending("the guard does not answer") }
         if guardReport.epoch != nil { return .pending("it is being fenced") }
         guard let report = postgres.report, postgres.state == .standby else {

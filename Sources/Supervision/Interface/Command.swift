@@ -34,6 +34,8 @@ public enum Command: Hashable, Codable, Sendable {
     case schedule(change: ScheduleChange)
     /// End the cluster, and leave a plain primary with plain standbys.
     case release(dryRun: Bool)
+    /// Begin a major upgrade of Postgres, finish it or roll it back.
+    case upgrade(request: UpgradeRequest)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -56,6 +58,7 @@ public enum Command: Hashable, Codable, Sendable {
         case backup = "backup"
         case schedule = "schedule"
         case release = "release"
+        case upgrade = "upgrade"
         case signalSwitchover = "signalSwitchover"
         case stop = "stop"
     }
@@ -119,6 +122,10 @@ public enum Command: Hashable, Codable, Sendable {
         case dryRun = "dryRun"
     }
 
+    private enum UpgradeCodingKeys: String, CodingKey {
+        case request = "request"
+    }
+
     private enum ConfigureCodingKeys: String, CodingKey {
         case _0 = "_0"
     }
@@ -136,7 +143,7 @@ extension Command {
     var route: Route {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
-            .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release:
+            .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release, .upgrade:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -82,6 +82,8 @@ public enum EventKind: String, CaseIterable, Sendable {
     case switchoverAbandoned = "switchover-abandoned"
     case undecided = "undecided"
     case unpromotable = "unpromotable"
+    case upgrade = "upgrade"
+    case upgradeFails = "upgrade-fails"
     case verifyFails = "verify-fails"
     case voteGiven = "vote-given"
     case voteTaken = "vote-taken"

@@ -15,6 +15,13 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case checkpoint
     case archive
     case makeRoom = "make-room"
+    case prepareUpgrade = "prepare-upgrade"
+    case convert
+    case relink
+    case install
+    case undoUpgrade = "undo-upgrade"
+    case tendUpgrade = "tend-upgrade"
+    case tidyUpgrade = "tidy-upgrade"
 
     /// Each lane runs one order at a time, beside those of the other lanes.
     public enum Lane: Sendable {
@@ -24,15 +31,19 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case checkpoint
         /// Nor does any wait for the WAL archive, which may hang.
         case archive
+        /// The work of a major upgrade beside a running Postgres, which may take hours.
+        case upgrade
     }
 
     public var lane: Lane {
         switch self {
-        case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind:
+        case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
+            .convert, .relink, .install, .undoUpgrade:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint, .makeRoom: .checkpoint
         case .archive: .archive
+        case .prepareUpgrade, .tendUpgrade, .tidyUpgrade: .upgrade
         }
     }
 
@@ -54,6 +65,13 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .checkpoint: "running a checkpoint"
         case .archive: "archiving WAL"
         case .makeRoom: "freeing disk space"
+        case .prepareUpgrade: "preparing the upgrade"
+        case .convert: "running pg_upgrade"
+        case .relink: "linking its files for the new version"
+        case .install: "changing to the new version"
+        case .undoUpgrade: "going back to the old data"
+        case .tendUpgrade: "updating statistics and the backup repository"
+        case .tidyUpgrade: "removing the upgrade's files"
         }
     }
 }
@@ -76,6 +94,7 @@ extension PostgresOrder {
         case .checkpoint: .checkpoint
         case .archive: .archive
         case .makeRoom: .makeRoom
+        case .upgrade(let plan): plan.step.kind
         }
     }
 
@@ -87,7 +106,7 @@ extension PostgresOrder {
         case .clone(let plan): plan.source
         case .rewind(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade:
             nil
         }
     }

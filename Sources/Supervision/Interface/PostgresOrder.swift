@@ -43,6 +43,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case archive(ArchivePlan)
     /// Free the disk space that the agent can do without, and find what takes the rest.
     case makeRoom(RoomPlan)
+    /// One step of a major upgrade.
+    case upgrade(UpgradePlan)
 }
 
 /// Where a standby streams from.
@@ -113,6 +115,8 @@ public struct ClonePlan: Hashable, Codable, Sendable {
     public var divergence: Divergence?
     /// The old directory was written to outside the agent's control, from an unknown position on.
     public var isStray: Bool
+    /// After a major upgrade: the programs to change to first, if this member has others.
+    public var programs: PostgresPrograms?
 
     public init(
         member: MemberID, source: Upstream, systemIdentifier: UInt64, configuration: ManagedConfiguration,

@@ -91,6 +91,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var showsOwnCertificate: Bool?
     /// Primary: `archive_mode` is on, with a library or a command that does something.
     public var archives = false
+    /// Nil while this member has no files of a major upgrade.
+    public var upgrade: UpgradeStage?
 
     public init(state: State, takenAt: Instant) {
         self.state = state

@@ -47,12 +47,18 @@ extension Node {
         let joining = request.member
         // A member stays a member whatever was done to its data, and its address must still be kept current.
         if let system = request.systemIdentifier, let known = document.systemIdentifier, system != known,
-            document.instance(of: joining.id) != joining.instance
+            document.instance(of: joining.id) != joining.instance,
+            document.upgrade?.systems.contains(system) != true
         {
             return "its data directory belongs to another system (\(system), this cluster's is \(known)): "
                 + "move it away, or point data_directory elsewhere"
         }
-        if let theirs = request.postgresMajor, let ours = settings.postgresMajor, theirs != ours {
+        // After a major upgrade a clone changes the programs, and a running agent names those of its start.
+        let isKnown = document.instance(of: joining.id) == joining.instance
+        if let theirs = request.postgresMajor,
+            let ours = document.upgrade?.currentPrograms.major ?? settings.postgresMajor, theirs != ours,
+            document.upgrade.map({ !isKnown && theirs != $0.from && theirs != $0.to }) ?? true
+        {
             return
                 "it has PostgreSQL \(theirs), this cluster runs \(ours): install postgresql-\(ours) there, "
                 + "and set postgres_bin_directory if it is not the newest"

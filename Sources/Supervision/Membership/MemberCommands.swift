@@ -30,6 +30,9 @@ extension Node {
     /// The part of `changesBlocked` that any member can tell from the document.
     private func changeUnderWay(in document: ClusterDocument, canPropose: Bool = true) -> String? {
         if document.switchover != nil { return "a switchover is under way" }
+        if let phase = document.upgrade?.phase, phase.isUndecided || phase.holdsClients {
+            return "an upgrade is under way"
+        }
         if document.isChangingVoters || !canPropose {
             return "another change of the cluster is being committed"
         }
@@ -158,6 +161,9 @@ extension Node {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
         }
         if record.kind == .witness { return .refused("\(member) is a witness: it holds no data") }
+        if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
+            return .refused(reason)
+        }
         guard let heard = report(of: member)?.report, isReachable(member) else {
             return .refused("\(member) is not reachable: start it first")
         }

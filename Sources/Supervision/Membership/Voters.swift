@@ -47,7 +47,7 @@ extension Node {
     /// Whether nothing is under way that a change of the members could disturb.
     var isClusterSettled: Bool {
         guard let document, !document.voters.isJoint, !switchover.isRunning, document.switchover == nil,
-            document.loan == nil, !document.durability.isJoint
+            document.loan == nil, !document.durability.isJoint, view.upgrade?.phase.isUndecided != true
         else { return false }
         return isConfigured
     }

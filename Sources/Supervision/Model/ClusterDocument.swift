@@ -49,6 +49,7 @@ public struct ClusterDocument: RegisterDocument {
         var isTuned: Bool?
         var diskReadOnlyAt: Int?
         var fullDisk: FullDisk?
+        var upgrade: MajorUpgrade?
 
         private enum CodingKeys: String, CodingKey {
             case clusterID = "clusterID"
@@ -85,6 +86,7 @@ public struct ClusterDocument: RegisterDocument {
             case isTuned = "isTuned"
             case diskReadOnlyAt = "diskReadOnlyAt"
             case fullDisk = "fullDisk"
+            case upgrade = "upgrade"
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -251,6 +253,11 @@ public struct ClusterDocument: RegisterDocument {
     public var fullDisk: FullDisk? {
         get { cell[0].fullDisk }
         set { cell[0].fullDisk = newValue }
+    }
+    /// Nil until the first major upgrade begins.
+    public var upgrade: MajorUpgrade? {
+        get { cell[0].upgrade }
+        set { cell[0].upgrade = newValue }
     }
 
     public var lease: Duration { .milliseconds(leaseMilliseconds) }

@@ -65,6 +65,8 @@ public struct DataRecord: Hashable, Codable, Sendable {
     /// Promotions of an older generation that are not in the history (protocol: A new generation); nil means
     /// none.
     public var lostBranches: [Lineage]?
+    /// The system identifier of the data that a major upgrade last began to put in place here.
+    public var system: UInt64?
 
     private enum CodingKeys: String, CodingKey {
         case state = "state"
@@ -74,6 +76,7 @@ public struct DataRecord: Hashable, Codable, Sendable {
         case copiesBegun = "copiesBegun"
         case isStray = "isStray"
         case lostBranches = "lostBranches"
+        case system = "system"
     }
 
     public init() {}

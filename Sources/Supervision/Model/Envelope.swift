@@ -157,6 +157,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var archive: ArchiveNews?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
     public var final: Position?
+    /// The system identifier that the positions belong to; nil in a cluster that has had one only.
+    public var system: UInt64?
     /// Orders the sender's beacons. Equal beacons of one instant share a number.
     public var sequence: UInt64
 
@@ -174,6 +176,7 @@ public struct Beacon: Hashable, Codable, Sendable {
         case slotLoader = "slotLoader"
         case archive = "archive"
         case final = "final"
+        case system = "system"
         case sequence = "sequence"
     }
 
@@ -242,6 +245,8 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var showsOwnCertificate: Bool?
     /// How far the archive is complete, by the last word of a primary.
     public var archivedUpTo: Position?
+    /// Nil unless a major upgrade is undecided.
+    public var upgrade: UpgradeProgress?
 
     private enum CodingKeys: String, CodingKey {
         case dataState = "dataState"
@@ -275,6 +280,13 @@ public struct MemberReport: Hashable, Codable, Sendable {
         case securityRevision = "securityRevision"
         case showsOwnCertificate = "showsOwnCertificate"
         case archivedUpTo = "archivedUpTo"
+        case upgrade = "upgrade"
+    }
+
+    /// Drops the positions unless they belong to this system identifier. Nil keeps them.
+    mutating func keepPositions(of system: UInt64?) {
+        guard let system, system != systemIdentifier else { return }
+        (position, replayed, archivedUpTo, streaming) = (nil, nil, nil, false)
     }
 
     /// Bytes of WAL that the member has received and must replay before it can take writes.
@@ -378,6 +390,8 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     public var lastPrimary: Position?
     /// If the WAL ends with a partial record: where that record would end.
     public var begunRecordEnd: LSN?
+    /// See `Beacon.system`.
+    public var system: UInt64?
 
     private enum CodingKeys: String, CodingKey {
         case term = "term"
@@ -387,6 +401,7 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
         case isLastPrimary = "isLastPrimary"
         case lastPrimary = "lastPrimary"
         case begunRecordEnd = "begunRecordEnd"
+        case system = "system"
     }
 
     public init(

@@ -26,6 +26,7 @@ extension Node {
 
     mutating func judgeRelease(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
+        if let reason = document.unfinishedUpgrade { return .refused(reason) }
         guard isOpen, isClusterSettled else {
             return .tryAgain("the voters or the synchronous standbys are being changed")
         }

@@ -34,6 +34,8 @@ struct PeerTable: Sendable {
     private(set) var links: [PeerAddress] = []
     /// Links that peers have opened to this node.
     private var channels: [(member: MemberID, channel: Channel)] = []
+    /// The system identifier whose positions count; nil in a cluster that has had one only.
+    private var system: UInt64?
 
     init(now: Instant) { leaderHeardAt = now }
 
@@ -70,6 +72,8 @@ struct PeerTable: Sendable {
     }
 
     mutating func heard(_ heard: HeardReport) {
+        var heard = heard
+        heard.report.keepPositions(of: system)
         let index = index(of: heard.member)
         if index < reports.count, reports[index].member == heard.member {
             reports[index] = heard
@@ -88,6 +92,15 @@ struct PeerTable: Sendable {
     mutating func primaryReached(_ position: Position, at now: Instant) {
         lastPrimary = position
         trail.note(position.lsn, at: now)
+    }
+
+    mutating func admitPositions(of system: UInt64?) {
+        self.system = system
+        for index in reports.indices { reports[index].report.keepPositions(of: system) }
+    }
+
+    mutating func forgetPositions() {
+        (beacon, openBeacon, lastPrimary, trail) = (nil, nil, nil, PositionTrail())
     }
 
     mutating func prune(to document: ClusterDocument) {

@@ -50,6 +50,7 @@ extension Node {
     }
 
     private func cause(of leadership: Leadership) -> EventRecord.Cause {
+        if leadership.primary.isStoppedForUpgrade { return .returned }
         if leadership.primary.diedAt != nil { return .postgresEnded }
         if view.lineage?.epoch != raft.term { return .returned }
         if let lineage = view.lineage, document?.isFirst(lineage) == true { return .founded }

@@ -35,7 +35,7 @@ extension Node {
     var canReopen: Bool {
         guard isLeader, isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
             primary.epoch < raft.term, store.data.state == .valid, postgres.state == .stopped,
-            postgres.report?.unusable == nil, postgres.report?.isTorn != true
+            postgres.report?.unusable == nil, postgres.report?.isTorn != true, !holdsOtherSystem
         else { return false }
         guard let position = postgres.report?.settled ?? postgres.report?.position else { return false }
         return position.timeline == primary.timeline && unpromotable == nil && isSureOfItsWAL
@@ -58,14 +58,16 @@ extension Node {
     }
 
     /// Clients may connect: roles, slots and pg_hba are in force in this term.
-    var isOpen: Bool { writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed }
+    var isOpen: Bool {
+        writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed && !isHeldForUpgrade
+    }
 
     /// Postgres was found running as the open primary of an earlier epoch. It keeps writing until the guard's
     /// deadline while the agent resumes.
     var writesSinceBefore: Bool {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
-            !isOverthrown,
+            !isOverthrown, !isHeldForUpgrade, !holdsOtherSystem,
             let lineage = view.lineage, !switchover.isRunning, leadership?.primary.diedAt == nil,
             // The previous agent had let clients in.
             case .primary(let opened) = store.data.intent, opened >= lineage.epoch

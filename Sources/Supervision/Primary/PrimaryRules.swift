@@ -143,6 +143,7 @@ extension Node {
     /// better.
     var mustLetGo: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
+        if run.isStoppedForUpgrade, run.restarts == 0 { return false }
         if run.diedAt != nil, !isAlive, !breaksLoop, canBeSucceeded { return true }
         // In a crash loop Postgres is started after every crash, so only failed starts count.
         let attempts = breaksLoop ? jobs.failureCount(of: .startPrimary) : run.restarts

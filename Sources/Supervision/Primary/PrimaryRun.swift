@@ -17,12 +17,15 @@ struct PrimaryRun: Sendable {
     private(set) var isCheckpointed = false
     /// Postgres ran on as primary from an earlier term.
     private(set) var isResumed = false
+    /// Postgres was stopped for a major upgrade, and has not opened since.
+    private(set) var isStoppedForUpgrade = false
 
     mutating func resumed() { isResumed = true }
     mutating func starting() { restarts += 1 }
     /// The start after an operator's restart does not count as a failed one.
     mutating func stoppingForRestart() { restarts -= 1 }
-    mutating func opened(at now: Instant) { (openedAt, restarts) = (now, 0) }
+    mutating func stoppingForUpgrade() { isStoppedForUpgrade = true }
+    mutating func opened(at now: Instant) { (openedAt, restarts, isStoppedForUpgrade) = (now, 0, false) }
     mutating func followed(at now: Instant) { followedAt = now }
     mutating func checkpointEnded(succeeded: Bool) { isCheckpointed = succeeded }
     mutating func died(at now: Instant) { (diedAt, openedAt) = (now, nil) }

@@ -108,9 +108,11 @@ extension Node {
         guard let source = cloneSource, let system = document?.systemIdentifier,
             let configuration = managedConfiguration(asPrimary: false)
         else { return nil }
-        return ClonePlan(
+        var plan = ClonePlan(
             member: me, source: source, systemIdentifier: system, configuration: configuration,
             divergence: store.data.divergence, isStray: store.data.isStray == true)
+        plan.programs = view.upgrade?.currentPrograms
+        return plan
     }
 
     mutating func concludeClone(_ outcome: PostgresOutcome) {

@@ -131,7 +131,7 @@ extension Node {
     /// Data that Postgres can be started on as a standby.
     var hasUsableData: Bool {
         guard store.data.state == .valid || store.data.state == .joining, postgres.report?.unusable == nil,
-            postgres.report?.isTorn != true
+            postgres.report?.isTorn != true, !holdsOtherSystem
         else { return false }
         return !waitsToReopen
     }

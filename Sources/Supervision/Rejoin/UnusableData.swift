@@ -29,7 +29,7 @@ extension Node {
 
     var foreignSystem: String? {
         guard let known = document?.systemIdentifier, let mine = postgres.report?.systemIdentifier,
-            mine != known,
+            mine != known, !holdsOtherSystem,
             store.data.state != .cloning, store.data.state != .rewinding
         else { return nil }
         return "its data directory belongs to another system (\(mine), the cluster's is \(known))"

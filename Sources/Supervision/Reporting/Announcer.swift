@@ -12,6 +12,9 @@ struct Announcer: Sendable {
         var leader: MemberID
         /// Only while the disk is filling.
         var diskPercent: Int?
+        var upgrade: UpgradeProgress?
+        /// Only while the primary stops for an upgrade.
+        var position: Position?
     }
 
     /// Conditions for which one event says that they began, and for some another that they ended.

@@ -26,7 +26,8 @@ extension Node {
         let news = Announcer.News(
             state: memberState, role: memberRole, streaming: isStreaming, dataState: store.data.state,
             unfit: unfitToTakeOver, leader: leader,
-            diskPercent: space.isFilling ? health.report?.disk?.percent : nil)
+            diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
+            position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil)
         guard announcer.changed(news: news) else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.report = ownReport()
@@ -45,7 +46,7 @@ extension Node {
             beacon.slotLoader = slotLoader
             beacon.archive = archiving.news
         }
-        beacon.opened = isOpen
+        (beacon.opened, beacon.system) = (isOpen, systemToTell)
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable
         beacon.final = switchover.finalOnRelease

@@ -52,6 +52,8 @@ extension Node {
         report.securityRevision = securityRevision
         report.showsOwnCertificate = postgres.report?.showsOwnCertificate
         report.archivedUpTo = archiving.upTo
+        report.upgrade = upgradeProgress
+        report.keepPositions(of: systemToTell)
         report.serving = isServing
         let failing = checks.failing(at: now)
         if !failing.isEmpty { report.failingChecks = failing }

@@ -24,6 +24,7 @@ extension Node {
         report.overrides = document.overrides
         report.scheduled = document.scheduled
         report.readOnly = document.fullDisk
+        report.upgrade = upgradeStatus(document)
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
         report.security = securityStatus(document)

@@ -138,6 +138,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var scheduled: [ScheduledCommand]?
     /// Set while applications' writes are refused for lack of disk space.
     public var readOnly: FullDisk?
+    /// Nil in a cluster that has had no major upgrade.
+    public var upgrade: UpgradeStatus?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
@@ -149,6 +151,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case pausedMillisecondsLeft = "paused_ms_left"
         case blockages = "blocked_by"
         case readOnly = "read_only"
+        case upgrade = "upgrade"
     }
 
     public init(cluster: String, node: String) {
@@ -192,6 +195,7 @@ extension StatusReport {
         try keys.encode(backup, forKey: .backup)
         try keys.encode(scheduled ?? [], forKey: .scheduled)
         try keys.encode(readOnly, forKey: .readOnly)
+        try keys.encode(upgrade, forKey: .upgrade)
     }
 }
 

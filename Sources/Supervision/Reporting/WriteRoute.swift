@@ -1,5 +1,10 @@
 public import Consensus
 
+extension Route {
+    /// The reason of a hold that `proxy_hold_time` does not end.
+    public static let upgradeReason = "a major upgrade of PostgreSQL is under way"
+}
+
 /// Where this node routes the clients of port 5432.
 extension Node {
     /// The epoch under which clients are let in at this node; nil when they are not.
@@ -10,6 +15,12 @@ extension Node {
 
     /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
     func currentRoute() -> Route? {
+        let route = routeByPrimary()
+        if case .hold = route, isWaitingForUpgrade { return .hold(reason: Route.upgradeReason) }
+        return route
+    }
+
+    private func routeByPrimary() -> Route? {
         guard let guardReport = fence.report else { return nil }
         if let record = myRecord {
             if let epoch = servedEpoch {

@@ -99,6 +99,7 @@ extension Node {
         case (.backup(let change), let document?): return judgeBackup(change, document)
         case (.schedule(let change), let document?): return judgeSchedule(change, document)
         case (.release(let dryRun), let document?): return judgeRelease(dryRun: dryRun, document)
+        case (.upgrade(let request), let document?): return judgeUpgrade(request, document)
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")

@@ -25,6 +25,7 @@ extension Node {
         if view.isWitness { return "a witness runs no Postgres" }
         if isStopping { return "the node is being stopped" }
         if switchover.isRunning || isSwitchoverPending { return "a switchover is under way" }
+        if view.upgrade?.phase.isUndecided == true || isHeldForUpgrade { return "an upgrade is under way" }
         if !isAlive { return "it does not run" }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }

@@ -112,6 +112,7 @@ extension Node {
     private func switchoverBlocked(_ document: ClusterDocument) -> String? {
         if !writesAsPrimary || !isOpen { return "\(me) is not open as primary yet (rule \(decision.rule))" }
         if switchover.isRunning || document.switchover != nil { return "a switchover is under way" }
+        if document.upgrade?.phase.isUndecided == true { return "an upgrade is under way" }
         if isDocumentChanging(document) { return "another change of the cluster is being committed" }
         return nil
     }

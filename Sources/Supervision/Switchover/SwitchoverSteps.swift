@@ -103,6 +103,9 @@ extension Rule {
 extension Node {
     /// Set while this primary takes no new clients and open sessions may finish their work.
     var drainsUntil: Instant? {
+        if isHeldForUpgrade, writesAsPrimary, settings.drainTimeout > .zero {
+            return upgrading.since + settings.drainTimeout + switchoverStopTimeout
+        }
         guard let run = switchover.run, run.isClosed, !run.isStopped, writesAsPrimary else {
             return nil
         }

@@ -54,6 +54,8 @@ struct RestoreCommand {
             runtimeDirectory: configuration.runtimeDirectory, socketDirectory: configuration.runtimeDirectory,
             port: configuration.postgresPort, listenAddresses: configuration.listenAddress,
             clusterName: configuration.clusterName, adminRole: configuration.adminRole)
+        instance.programsFile = ProgramsFile(
+            stateDirectory: configuration.stateDirectory, setting: configuration.namedBinDirectory)
         (instance.walDirectory, instance.backupProgram) = (
             configuration.walDirectory, configuration.pgbackrestProgram
         )

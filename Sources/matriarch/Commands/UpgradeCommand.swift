@@ -1,38 +1,106 @@
+import Consensus
 import Control
 import FoundationEssentials
+import Glibc
 import Platform
 import Postgres
 import Supervision
 
-/// `matriarch upgrade --dry-run`.
+/// `matriarch upgrade`, `upgrade finish` and `upgrade rollback`. The cluster does the work, and the command
+/// follows it in the status.
 struct UpgradeCommand {
     let conversation: Conversation
 
-    /// The keys of every refusal, beside the findings.
-    private struct Refusal: Encodable {
-        let failure: CommandFailure
-        let report: UpgradeReport
+    private var invocation: Invocation { conversation.invocation }
+
+    private static let pollInterval: Int64 = 100_000_000
+    /// How long the command waits for an agent that does not answer, or for a cluster that should be ready.
+    private static let patience: Int64 = 120_000_000_000
+
+    /// Two values' keys in one JSON object.
+    private struct Both<First: Encodable, Second: Encodable>: Encodable {
+        let first: First
+        let second: Second
 
         func encode(to encoder: any Encoder) throws {
-            try failure.encode(to: encoder)
-            try report.encode(to: encoder)
+            try first.encode(to: encoder)
+            try second.encode(to: encoder)
         }
     }
 
     func run() -> ExitCode {
-        if conversation.invocation.arguments["dry-run"] != nil {
+        var arguments = conversation.agentArguments
+        arguments["dry-run"] = "true"
+        let (checked, findings) = check(arguments)
+        guard let findings else { return checked }
+        arguments["dry-run"] = nil
+        let (code, plan) = conversation.askForChange(arguments)
+        guard let plan = plan?.answer else { return code }
+        for line in plan.lines { conversation.tell("- \(line)") }
+        if invocation.has("dry-run") {
+            if invocation.wantsJSON { StandardOutput.say(jsonOf: Both(first: plan, second: findings)) }
+            conversation.tell("no member found an obstacle; nothing was changed")
+            return .done
+        }
+        guard invocation.has("yes") || Conversation.confirm() else { return .refused }
+        arguments["yes"] = "true"
+        let before = conversation.status()?.upgrade?.id
+        return carryOut(arguments, beside: findings) { status in
+            guard let upgrade = status.upgrade, upgrade.id != before else { return .lost }
+            if upgrade.phase.isUndecided { return .working }
+            guard status.writable else { return .opening }
+            return upgrade.phase == .abandoned ? .failed(upgrade.summary) : .done
+        }
+    }
+
+    func finish() -> ExitCode {
+        if let code = objection(asks: isatty(STDIN_FILENO) == 1) { return code }
+        let reserve = conversation.status()?.upgrade?.reserve
+        return carryOut([:]) { status in
+            guard status.upgrade?.phase == .finished else { return .lost }
+            guard let line = status.members.first(where: { $0.name == reserve }) else { return .done }
+            return line.serving || !line.reachable || line.state == .cloning ? .done : .opening
+        }
+    }
+
+    /// Says what the command would do.
+    ///
+    /// - Returns: nil when the command is to go on.
+    private func objection(asks: Bool) -> ExitCode? {
+        let (code, plan) = conversation.askForChange(["dry-run": "true"])
+        guard let plan else { return code }
+        if invocation.has("dry-run") {
+            conversation.show(plan)
+            conversation.tell("nothing was changed")
+            return .done
+        }
+        for line in plan.answer.lines { Transcript.complain("- \(line)\n") }
+        return invocation.has("yes") || !asks || Conversation.confirm() ? nil : .refused
+    }
+
+    func rollBack() -> ExitCode {
+        if let code = objection(asks: true) { return code }
+        return carryOut([:]) { status in
+            switch status.upgrade?.phase {
+            case .rollingBack: .working
+            case .rolledBack: status.writable ? .done : .opening
+            default: status.upgrade?.failure == nil ? .lost : .failed(status.upgrade?.summary ?? "")
+            }
+        }
+    }
+
+    /// - Returns: the findings, unless there is an obstacle or an error.
+    private func check(_ arguments: [String: String]) -> (ExitCode, UpgradeReport?) {
+        if arguments["to"] != nil {
             conversation.tell("the members check the upgrade; with many tables that takes minutes")
         }
         var answer: UpgradeReport?
-        let code = conversation.ask(.upgrade, conversation.agentArguments, silence: nil) { piece in
+        let code = conversation.ask(.upgrade, arguments, silence: nil) { piece in
             guard case .data(let json) = piece else { return }
             answer = try? JSONDecoder().decode(UpgradeReport.self, from: Data(json))
         }
-        guard code == .done else { return code }
-        guard let report = answer else {
-            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            return .refused
-        }
+        guard code == .done else { return (code, nil) }
+        guard let report = answer else { return (fail(.refused, Conversation.unreadable), nil) }
         for finding in report.findings {
             let kind = finding.severity == .alarm ? "obstacle" : finding.severity.rawValue
             conversation.tell("\(kind) on \(finding.node): \(finding.text)")
@@ -40,19 +108,74 @@ struct UpgradeCommand {
         }
         if let seconds = report.seconds {
             conversation.tell(
-                "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema")
+                "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema: writes "
+                    + "will be away for that long, and a few seconds more")
         }
-        guard report.obstacles.isEmpty else {
-            let reason = "the upgrade has obstacles; nothing was changed"
-            if conversation.invocation.wantsJSON {
-                StandardOutput.say(
-                    jsonOf: Refusal(failure: CommandFailure(.refused, reason: reason), report: report))
+        if report.obstacles.isEmpty { return (.done, report) }
+        let reason = "the upgrade has obstacles; nothing was changed"
+        if invocation.wantsJSON {
+            StandardOutput.say(jsonOf: Both(first: CommandFailure(.refused, reason: reason), second: report))
+        }
+        return (fail(.refused, reason), nil)
+    }
+
+    private enum Progress {
+        /// This has no time limit.
+        case working
+        /// The change is made, and members are starting.
+        case opening
+        case done
+        case failed(String)
+        /// The request was not committed.
+        case lost
+    }
+
+    /// Makes the request, and tells each phase until `judge` finds it ended.
+    private func carryOut(
+        _ arguments: [String: String], beside findings: UpgradeReport? = nil,
+        judge: (StatusReport) -> Progress
+    ) -> ExitCode {
+        let (code, accepted) = conversation.askForChange(arguments)
+        guard let answer = accepted?.answer else { return code }
+        var poller = StatusPoller(conversation)
+        var (told, reason) = ("", "the request is not committed")
+        var deadline = BootClock.now() + Self.patience
+        while BootClock.now() < deadline {
+            BootClock.sleep(nanoseconds: Self.pollInterval)
+            guard let status = poller.poll(), let version = status.document,
+                version >= answer.document ?? version
+            else { continue }
+            switch judge(status) {
+            case .lost: return fail(.tryAgain, "the leader changed, and nothing was begun: run this again")
+            case .failed(let why): return fail(.refused, why)
+            case .done: return conclude(answer, status, findings)
+            case .opening: reason = status.reason ?? "the members are starting"
+            case .working:
+                deadline = BootClock.now() + Self.patience
+                let summary = status.upgrade?.summary ?? told
+                if summary != told { conversation.tell(summary) }
+                told = summary
             }
-            Transcript.complain("matriarch: \(reason)\n")
-            return .refused
         }
-        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: report) }
-        conversation.tell("no member found an obstacle; nothing was changed")
+        return fail(poller.codeWhenLate, "the cluster is not ready yet (\(reason)): see `matriarch status`")
+    }
+
+    private func conclude(_ answer: CommandAnswer, _ status: StatusReport, _ findings: UpgradeReport?)
+        -> ExitCode
+    {
+        let result = Both(first: answer, second: ["upgrade": status.upgrade])
+        if invocation.wantsJSON, let findings {
+            StandardOutput.say(jsonOf: Both(first: result, second: findings))
+        } else if invocation.wantsJSON {
+            StandardOutput.say(jsonOf: result)
+        }
+        guard let upgrade = status.upgrade else { return .done }
+        ([upgrade.summary] + upgrade.warnings).forEach(conversation.tell)
         return .done
+    }
+
+    private func fail(_ code: ExitCode, _ reason: String) -> ExitCode {
+        Transcript.complain("matriarch: \(reason)\n")
+        return code
     }
 }

@@ -95,7 +95,15 @@ struct StatusView {
         return screen.paint("PAUSED", .bad) + left + ": no automatic failover"
     }
 
-    private var warnings: [String] { readOnly + regionWarnings + tooFewVoters + backups }
+    private var warnings: [String] { readOnly + upgrade + regionWarnings + tooFewVoters + backups }
+
+    private var upgrade: [String] {
+        guard let upgrade = report.upgrade else { return [] }
+        let isMoving = upgrade.phase.isUndecided || upgrade.phase.holdsClients
+        return (isMoving ? [upgrade.summary] : upgrade.warnings).flatMap {
+            screen.hang($0, behind: "Upgrade: ")
+        }
+    }
 
     private var readOnly: [String] {
         guard let disk = report.readOnly else { return [] }

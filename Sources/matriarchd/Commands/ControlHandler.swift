@@ -85,6 +85,8 @@ final class ControlHandler: ControlServerDelegate {
         case .backupVerify: helpers.backups.verifier.take(call)
         case .restore: helpers.backups.restorer.take(call)
         case .upgrade: helpers.upgrade.take(call)
+        case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments["dry-run"] != nil)))
+        case .upgradeRollback: call.submit(.upgrade(request: .rollBack(dryRun: arguments["dry-run"] != nil)))
         case .release: call.submit(.release(dryRun: arguments["dry-run"] != nil))
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:

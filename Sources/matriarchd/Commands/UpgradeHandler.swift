@@ -6,8 +6,8 @@ import Platform
 import Postgres
 import Supervision
 
-/// `upgrade --dry-run`: has every member with Postgres make its check, and gathers the results. Also makes
-/// the checks that this member is asked for, one at a time.
+/// `upgrade`: has every member with Postgres make its check and gathers the results, or hands the request to
+/// the node. Also makes the checks that this member is asked for, one at a time.
 final class UpgradeHandler {
     private static let pollInterval = Duration.milliseconds(500)
     /// A member that leaves so many questions in a row unanswered is lost.
@@ -47,12 +47,14 @@ final class UpgradeHandler {
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
+    let parcels: ParcelLink
     private var isBusy = false
     /// The newest last. Two commands at once must each find their own.
     private var results: [(request: Request, report: UpgradeReport)] = []
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
+        parcels = ParcelLink(node: node, loop: loop, peers: peers)
         removeLeftovers()
     }
 
@@ -68,16 +70,27 @@ final class UpgradeHandler {
             return call.fail(.usage, "--bin-directory must be an absolute path")
         }
         guard call.arguments["dry-run"] != nil else {
-            return call.fail(.refused, "this release only checks and rehearses an upgrade: add --dry-run")
+            // The command line asks for the plan, and then again with `yes`.
+            let (now, isPlan) = (WallClock.now().seconds, call.arguments["yes"] == nil)
+            return call.submit(
+                .upgrade(request: .begin(major: major, programs: programs, at: now, dryRun: isPlan)))
         }
+        if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
         guard let document = node.document, let primary = node.openPrimary else {
             return call.fail(.tryAgain, "the cluster has no primary now: see `matriarch status`")
         }
         let request = Request(ticket: SecureRandom.key(), major: major, programs: programs, primary: primary)
         let members = document.members.filter { $0.kind == .data }.map { ($0.id, 0) }
+        var errand = Errand(request: request, call: call, silences: Dictionary(members) { $1 })
+        for line in node.status().members where !line.reachable && errand.silences[MemberID(line.name)] != nil
+        {
+            let away = Finding(
+                .warning, "upgrade", "it is away, so it is not checked, and is cloned when it returns",
+                remedy: "install PostgreSQL \(major) there before it returns")
+            errand.take(UpgradeReport(findings: [away]), from: MemberID(line.name))
+        }
         do {
-            let text = String(decoding: try ControlCall.json(request), as: UTF8.self)
-            pursue(Errand(request: request, call: call, silences: Dictionary(members) { $1 }), asking: text)
+            pursue(errand, asking: String(decoding: try ControlCall.json(request), as: UTF8.self))
         } catch { call.fail(.refused, "\(error)") }
     }
 
@@ -122,7 +135,8 @@ final class UpgradeHandler {
             return Answer(report: result.report)
         }
         if isBusy { return Answer() }
-        let (check, rehearses) = (UpgradeCheck(node.configuration.postgresInstance), request.primary == me)
+        let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == me)
+        let check = UpgradeCheck(instance, hasBackups: node.document?.backup != nil)
         do {
             try begin({ check.run(to: request.major, programs: request.programs, rehearses: rehearses) }) {
                 self.results = self.results.suffix(7) + [(request, $0)]

@@ -15,7 +15,7 @@ final class GuardKeeper {
     private static let proveEvery: Int64 = 500_000_000
 
     private let loop: EventLoop
-    private let program: GuardProgram
+    private var program: GuardProgram
     private let spawns: Bool
     /// The guard counts as lost when an answer takes longer than this, which is the demote margin.
     private var timeout: Int64
@@ -31,6 +31,8 @@ final class GuardKeeper {
     private var isLeaving = false
     /// The agent replaces the guard only once, because a service manager may insist on other settings.
     private var isRenewed = false
+    /// What waits for the next guard's first report.
+    private var afterWelcome: (() -> Void)?
     var onReport: ((GuardReport) -> Void)?
     var onLost: (() -> Void)?
 
@@ -75,6 +77,15 @@ final class GuardKeeper {
         }
     }
 
+    /// Like `refresh`, but first replaces the guard, which runs no Postgres, if it would start another program.
+    func use(postgres: String, then: @escaping () -> Void) {
+        guard postgres != program.postgres else { return refresh(then) }
+        (program.postgres, isRenewed, afterWelcome, known) = (postgres, false, then, nil)
+        guard let link, !renew(link) else { return }
+        afterWelcome = nil
+        refresh(then)
+    }
+
     /// Disconnects, and ends the guard if this agent starts guards. Postgres must be stopped by then.
     func leave() {
         isLeaving = true
@@ -106,13 +117,18 @@ final class GuardKeeper {
     /// that no Postgres runs is passed on only when no orphan is left.
     private func welcome(_ result: Result<GuardAnswer, GuardFailure>, on opened: GuardLink) {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
-            return take(result, of: .hello(session: session))
+            return takeWelcome(result)
         }
         if renew(opened) { return }
         prove(.orphans) { [weak self] in
             guard let self, link === opened else { return }
-            take(result, of: .hello(session: session))
+            takeWelcome(result)
         }
+    }
+
+    private func takeWelcome(_ result: Result<GuardAnswer, GuardFailure>) {
+        take(result, of: .hello(session: session))
+        if case .success = result { exchange(&afterWelcome, with: nil)?() }
     }
 
     /// Ends a guard that runs no Postgres if its binary or its settings are outdated. systemd or `startGuard`

@@ -60,6 +60,7 @@ final class PeerQuestionHandler {
         case .verify: backups.verifier.answerPeer(matter, say)
         case .restore: backups.restorer.answerPeer(matter, say)
         case .upgradeCheck: upgrade.answerPeer(matter, say)
+        case .upgradeFile: upgrade.parcels.answerPeer(matter, say)
         case nil:
             guard let question = ProxyQuestion(text) else { return }
             proxyHandler.answer(question) { [weak self] in self?.reply(id, text: $0.text, on: channel) }

@@ -34,6 +34,8 @@ final class PeerQuestions {
         case restore = "restore"
         /// Asks a member to check a major upgrade, or for the result.
         case upgradeCheck = "upgrade-check"
+        /// Asks the primary of a major upgrade for a piece of what it has packed for the standbys.
+        case upgradeFile = "upgrade-file"
     }
 
     struct Answer {

@@ -90,6 +90,7 @@ final class Agent {
         helpers.backups.submit { [unowned self] in request($0, $1) }
         helpers.schedule.request = { [unowned self] in request($0, $1) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
+        executor.parcels = helpers.upgrade.parcels.fetch
         followSecret()
         publisher.show(journal.newest)
     }
@@ -266,7 +267,12 @@ final class Agent {
                 if order.source != nil { publisher.copied = nil }
                 // Operations start and stop Postgres over their own connections to the guard, so the node
                 // gets the guard's state before the outcome.
-                guardKeeper.refresh { [unowned self] in feed(.postgresFinished(job, outcome)) }
+                let finish = { [unowned self] in feed(.postgresFinished(job, outcome)) }
+                guard order.kind == .install || order.kind == .clone else {
+                    return guardKeeper.refresh(finish)
+                }
+                // These may have changed the programs.
+                guardKeeper.use(postgres: local.configuration.postgresProgram, then: finish)
             })
     }
 

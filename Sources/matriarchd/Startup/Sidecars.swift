@@ -68,10 +68,12 @@ struct Sidecar {
 }
 
 extension Configuration {
+    var postgresProgram: String { postgresInstance.binDirectory + "/postgres" }
+
     func guardProgram() throws -> GuardProgram {
         GuardProgram(
             executable: try Sidecar.path(of: "matriarch-guard"), runtimeDirectory: runtimeDirectory,
-            dataDirectory: dataDirectory, postgres: postgresBinDirectory + "/postgres")
+            dataDirectory: dataDirectory, postgres: postgresProgram)
     }
 
     /// Nil on a released node.

@@ -14,6 +14,7 @@ extension Configuration {
             runtimeDirectory: runtimeDirectory, socketDirectory: runtimeDirectory,
             port: postgresPort, listenAddresses: listenAddress,
             clusterName: clusterName, adminRole: adminRole)
+        instance.programsFile = ProgramsFile(stateDirectory: stateDirectory, setting: namedBinDirectory)
         instance.walDirectory = walDirectory
         instance.tuningMemory = tuningMemory
         instance.backupProgram = pgbackrestProgram

@@ -11,8 +11,11 @@ struct DurabilityChecker: Checker {
     let sights: [Sight] = [.synchronous, .history, .write]
     /// By branch of the log: up to where clients know it.
     private var known: [LSN?] = []
+    /// The last upgrade that was rolled back.
+    private var rolledBack: String?
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
+        forgetRolledBack(world)
         switch seen {
         case .acknowledged(let machine, let log):
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
@@ -28,6 +31,18 @@ struct DurabilityChecker: Checker {
             guard let primary = world.newestCommitted?.document.primary?.member else { return nil }
             return primary == machine.id ? judgeRules(of: machine, world) : nil
         default: return nil
+        }
+    }
+
+    /// A rollback gives up what the new version has written, and nothing from before it.
+    private mutating func forgetRolledBack(_ world: World) {
+        guard let upgrade = world.newestCommitted?.document.upgrade, upgrade.phase == .rolledBack,
+            upgrade.id != rolledBack, let first = upgrade.newSystem.flatMap({ world.upgraded[$0] })
+        else { return }
+        rolledBack = upgrade.id
+        for branch in known.indices
+        where world.wal.history(of: Log(branch: branch, end: .zero)).contains(where: { $0.branch == first }) {
+            known[branch] = nil
         }
     }
 

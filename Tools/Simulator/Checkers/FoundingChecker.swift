@@ -1,7 +1,7 @@
 import Consensus
 import Supervision
 
-/// I28: a herd is founded once, and opens one database.
+/// I28: a herd is founded once, and opens one database, which only major upgrades replace.
 struct FoundingChecker: Checker {
     let name = "I28 founding"
     let sights: [Sight] = [.write]
@@ -18,8 +18,9 @@ struct FoundingChecker: Checker {
         }
         cluster = document.clusterID
         guard let opened = document.systemIdentifier else { return nil }
-        if let system, system != opened { return "a second database \(opened) was opened after \(system)" }
-        system = opened
+        let first = document.upgrade?.systems.first ?? opened
+        if let system, system != first { return "a second database \(first) was opened after \(system)" }
+        system = first
         return nil
     }
 }

@@ -37,7 +37,7 @@ struct OrderChecker: Checker {
             }
             return nil
         case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint, .archive,
-            .makeRoom:
+            .makeRoom, .upgrade:
             return nil
         }
     }
@@ -83,7 +83,8 @@ struct OrderChecker: Checker {
         let there = machine.postgres.directory
         // What its own attempt at founding left is nobody's data once another's became the cluster's.
         let isLeftover = there?.marker != nil
-        guard there == nil || isLeftover || there?.systemIdentifier == document.systemIdentifier else {
+        let own = [document.systemIdentifier] + (document.upgrade?.systems ?? [])
+        guard there == nil || isLeftover || own.contains(there?.systemIdentifier) else {
             return "\(machine.id) is about to destroy the database of another cluster"
         }
         return nil

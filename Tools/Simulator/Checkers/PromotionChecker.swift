@@ -15,7 +15,7 @@ struct PromotionChecker: Checker {
     }
 
     private var heard: [MemberID: [Term: [Answer]]] = [:]
-    private var judged: [Timeline] = []
+    private var judged: [UInt64?: [Timeline]] = [:]
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         switch seen {
@@ -27,9 +27,9 @@ struct PromotionChecker: Checker {
         case .persisting(let machine, let state):
             guard let document = state.hard.accepted?.document, let lineage = document.currentLineage,
                 lineage.status == .reserved, lineage.epoch == state.hard.term, lineage.member == machine.id,
-                lineage.parent != nil, !judged.contains(lineage.timeline)
+                lineage.parent != nil, judged[document.systemIdentifier]?.contains(lineage.timeline) != true
             else { return nil }
-            judged.append(lineage.timeline)
+            judged[document.systemIdentifier, default: []].append(lineage.timeline)
             return judge(machine, document, lineage, world)
         case .promoted(let machine, _, let log):
             world.tally.promotions += 1
@@ -42,7 +42,10 @@ struct PromotionChecker: Checker {
     private func judge(
         _ machine: Machine, _ document: ClusterDocument, _ lineage: Lineage, _ world: World
     ) -> String? {
-        let answers = heard[machine.id]?[lineage.epoch] ?? []
+        // Positions of another system identifier say nothing of this history.
+        let answers = (heard[machine.id]?[lineage.epoch] ?? []).filter {
+            document.upgrade == nil || $0.answer.system == document.systemIdentifier
+        }
         let isMajority = document.voters.isMajority { voter in
             // A witness has nothing to freeze: whatever it said would be that.
             voter == machine.id || document.member(voter)?.kind == .witness

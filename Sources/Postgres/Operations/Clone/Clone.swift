@@ -33,6 +33,8 @@ struct Clone {
 
     private func replaceData(_ doing: String, in context: OperationContext) throws {
         let instance = context.instance
+        try UpgradeFiles(instance: instance).discard()
+        if let programs = plan.programs { try change(to: programs, in: context) }
         try checkSource(doing, in: context)
         let version = try DataDirectory.binaryVersion(instance)
         let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
@@ -60,6 +62,24 @@ struct Clone {
             throw error
         }
         try CloneInstaller(context: context).install(spaces, version, isForeign: isForeign)
+    }
+
+    /// After a major upgrade or its rollback: sets data of another version aside, and takes the cluster's
+    /// programs. The member's own settings stay.
+    private func change(to programs: PostgresPrograms, in context: OperationContext) throws {
+        let instance = context.instance
+        let (wanted, present) = (String(programs.major), try? DataDirectory.version(instance))
+        if present ?? wanted == wanted, try DataDirectory.binaryVersion(instance) == wanted { return }
+        let directory = try instance.find(programs)
+        let previous = PreviousData(instance: instance)
+        try previous.finishTaking()
+        if let present, !Files.exists(instance.tornMarker) {
+            try previous.remove(version: present)
+            try previous.take()
+        }
+        try instance.changeVersion(to: programs.major, programs: directory)
+        context.verified.forgetData()
+        context.note("this member now uses PostgreSQL \(wanted) in \(directory)")
     }
 
     /// Whether the data here is of another system or major version, whose configuration does not count.

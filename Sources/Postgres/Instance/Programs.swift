@@ -1,0 +1,66 @@
+internal import Platform
+internal import Supervision
+
+/// The file in the state directory that names Postgres' programs after a major upgrade, so that nobody has to
+/// edit `postgres_bin_directory` (docs/internals/data-directory.md: Major upgrades).
+///
+/// Its first line is the directory. Its second is the setting's value at that time: once the operator changes
+/// the setting, the setting counts again.
+public struct ProgramsFile: Hashable, Sendable {
+    private let path: String
+    /// Nil while the operator has not set `postgres_bin_directory`.
+    private let setting: String?
+
+    public init(stateDirectory: String, setting: String?) {
+        (path, self.setting) = (stateDirectory + "/programs", setting)
+    }
+
+    var directory: String? {
+        guard let text = try? Files.readText(path, limit: 16 << 10) else { return nil }
+        let lines = text.split(separator: "\n").map(String.init)
+        return setting == nil || setting == lines.dropFirst().first ? lines.first : nil
+    }
+
+    func write(_ directory: String) throws(SystemError) {
+        try Files.replaceDurably(path, Array("\(directory)\n\(setting ?? "")\n".utf8), mode: 0o644)
+    }
+}
+
+extension PostgresInstance {
+    /// Finds another major version's programs: where the operator said, or else beside the present ones.
+    ///
+    /// - Parameter names: the programs that must be there.
+    func find(_ programs: PostgresPrograms, needing names: [String] = ["postgres"]) throws -> String {
+        let major = programs.major
+        let beside = binDirectory.replacing(#/\d+/bin\/*$/#, with: "\(major)/bin")
+        let usual = [beside, "/usr/lib/postgresql/\(major)/bin", configuredBinDirectory]
+        var refusals: [PostgresError] = []
+        for directory in programs.directory.map({ [$0] }) ?? usual {
+            var other = self
+            other.binDirectory = directory
+            let problem: String
+            if let missing = names.map(other.program).first(where: { !Files.exists($0) }) {
+                problem = "\(missing) is missing"
+            } else {
+                let found = try DataDirectory.binaryVersion(other)
+                if found == String(major) { return directory }
+                problem = "\(directory) has PostgreSQL \(found)"
+            }
+            let remedy = "install it on this member, or name its programs with --bin-directory"
+            refusals.append(.refused("looking for PostgreSQL \(major)", "\(problem): \(remedy)"))
+        }
+        throw refusals[0]
+    }
+
+    /// Gives a data directory that is absent or marked as torn another major version, and takes its programs.
+    func changeVersion(to major: Int, programs directory: String) throws {
+        guard let programsFile else {
+            throw PostgresError.refused("changing to PostgreSQL \(major)", "there is no state directory")
+        }
+        if !DataDirectory.isAbsent(self) {
+            let mode = try Files.mode(of: dataDirectory) & 0o640
+            try Files.replaceDurably(data("PG_VERSION"), Array("\(major)\n".utf8), mode: mode)
+        }
+        try programsFile.write(directory)
+    }
+}

@@ -1,0 +1,44 @@
+internal import Glibc
+internal import Platform
+
+/// A directory beside the member's data directory, for servers and programs that the guard does not know.
+struct ScratchPlace {
+    let directory: String
+    /// Not in `directory`, whose path may be too long for a socket.
+    let sockets: String
+
+    private static let endTimeout = Duration.seconds(60)
+
+    init(_ name: String, beside member: PostgresInstance) {
+        (directory, sockets) = ("\(member.dataDirectory).\(name)", "\(member.runtimeDirectory)/\(name)")
+    }
+
+    func remove() throws {
+        try endProcesses()
+        try Files.removeTree(sockets)
+        try Files.removeTree(directory)
+    }
+
+    /// Ends what `pg_upgrade` has left running: first its helpers, which might yet start a server.
+    func endProcesses() throws {
+        guard Files.isDirectory(directory) else { return }
+        try Self.endServer(in: directory)
+        for path in try Files.list(directory).map({ "\(directory)/\($0)" }) where Files.isDirectory(path) {
+            try Self.endServer(in: path)
+        }
+    }
+
+    /// A server that is told to quit releases its shared memory. One that is killed does not.
+    static func endServer(in directory: String) throws {
+        func servers() throws -> [ProcessTable.Entry] {
+            try ProcessTable.processes(inDirectory: directory).filter {
+                ProcessTable.program($0.pid)?.path.hasSuffix("/postgres") == true
+            }
+        }
+        let deadline = Deadline.after(endTimeout)
+        for process in try servers() { try ProcessHandle(process)?.signal(SIGQUIT) }
+        while try !servers().isEmpty, !Deadline.isPast(deadline) { Deadline.pause(.milliseconds(20)) }
+        _ = try ProcessTable.killAll(
+            inDirectory: directory, uid: OwnUser.uid, until: Deadline.after(endTimeout))
+    }
+}

@@ -1,0 +1,108 @@
+internal import Platform
+internal import Supervision
+
+/// The directory `<data_directory>.upgrade`, in which a member builds the data of the new major version
+/// (docs/internals/data-directory.md: Major upgrades).
+struct UpgradeFiles {
+    let instance: PostgresInstance
+
+    /// The file `stage`, which is replaced durably before each step that it announces.
+    struct Record {
+        var stage: UpgradeStage
+        /// The system identifier of the old data, whose control file pg_upgrade renames.
+        let formerSystem: UInt64
+        /// The directory of the new programs.
+        let programs: String
+    }
+
+    var place: ScratchPlace { ScratchPlace("upgrade", beside: instance) }
+    var newData: String { place.directory + "/new" }
+    /// Holds nothing but the settings with which pg_upgrade starts the old data.
+    var oldSettings: String { place.directory + "/old" }
+    /// What the primary has packed for the standbys, or what a standby has fetched.
+    var parcel: String { place.directory + "/parcel" }
+    private var recordFile: String { place.directory + "/stage" }
+
+    /// Nil when there is none.
+    func record() throws -> Record? {
+        guard Files.exists(recordFile) else { return nil }
+        let lines = try Files.readText(recordFile).split(separator: "\n").map(String.init)
+        guard lines.count == 6, let major = Int(lines[1]), let step = UpgradeStage.Step(rawValue: lines[2]),
+            let former = UInt64(lines[4])
+        else {
+            throw PostgresError.refused(
+                "reading \(recordFile)", "it is damaged: remove its directory, then `matriarch reinit`")
+        }
+        let stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
+        return Record(stage: stage, formerSystem: former, programs: lines[5])
+    }
+
+    /// Nil when the files are another upgrade's.
+    func record(of plan: UpgradePlan) throws -> Record? {
+        try record().flatMap { $0.stage.id == plan.id ? $0 : nil }
+    }
+
+    func advance(_ record: inout Record, to step: UpgradeStage.Step) throws {
+        record.stage.step = step
+        let stage = record.stage
+        let lines = [
+            stage.id, String(stage.major), step.rawValue, stage.system.map(String.init) ?? "-",
+            String(record.formerSystem), record.programs,
+        ]
+        try Files.replaceDurably(recordFile, Array((lines.joined(separator: "\n") + "\n").utf8))
+    }
+
+    /// Makes the directory anew. Data that a clone replaced goes too, because the old data needs its place.
+    func begin(_ plan: UpgradePlan, on control: ControlData, needing names: [String]) throws -> Record {
+        let programs = try instance.find(plan.programs, needing: names)
+        try discard()
+        try PreviousData(instance: instance).remove(version: DataDirectory.version(instance))
+        // The leftovers of an upgrade are removed by their version, so another server's must not be there.
+        for space in Tablespace.linked(from: instance.dataDirectory) {
+            guard let held = Tablespace.contents(space.path, version: String(plan.programs.major)).first
+            else { continue }
+            throw PostgresError.refused(
+                "the tablespace \(space.path) holds \(held) already", "move that away if no server uses it")
+        }
+        try Files.makeDirectories(place.directory, mode: 0o700)
+        var record = Record(
+            stage: UpgradeStage(id: plan.id, major: plan.programs.major, step: .begun),
+            formerSystem: control.systemIdentifier, programs: programs)
+        try advance(&record, to: .begun)
+        return record
+    }
+
+    /// Removes the directory, and what the data that is not in use has elsewhere.
+    func discard() throws {
+        if let stage = try record()?.stage {
+            guard !stage.step.barsOldData else {
+                throw PostgresError.refused("removing \(place.directory)", "pg_upgrade is not undone yet")
+            }
+            let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))
+            if version != String(stage.major) {
+                let directories = [newData, instance.dataDirectory, instance.previousDirectory]
+                for space in directories.flatMap(Tablespace.linked) { try space.remove(String(stage.major)) }
+            } else if let version, stage.step == .installed, previous.version != version {
+                try previous.remove(version: version)
+            }
+            // The record goes last, so that an agent which ends meanwhile finds the rest.
+            for directory in [newData, oldSettings, parcel] { try Files.removeTree(directory) }
+        }
+        try place.remove()
+    }
+
+    /// Flushes the file systems of the new data. That is quicker than a flush of each file.
+    func flush() throws {
+        let paths = [newData] + Tablespace.linked(from: newData).map(\.path)
+        try Self.run("/bin/sync", ["--file-system"] + paths)
+    }
+
+    static func run(_ program: String, _ arguments: [String]) throws {
+        let environment = ["PATH": "/usr/bin:/bin", "LC_ALL": "C"]
+        let (exit, _, error) = try ChildProcess.run(
+            program, arguments, environment: environment, until: Deadline.after(.seconds(3600)))
+        guard exit.isSuccess else {
+            throw PostgresError.refused(program, "\(exit): \(PostgresInstance.lastLines(error))")
+        }
+    }
+}

@@ -1,0 +1,156 @@
+import Consensus
+
+/// What an operator asks about a major upgrade.
+public enum UpgradeRequest: Hashable, Codable, Sendable {
+    /// - Parameter at: the time of the request, in seconds since 1970.
+    case begin(major: Int, programs: String?, at: Int64, dryRun: Bool)
+    case finish(dryRun: Bool)
+    case rollBack(dryRun: Bool)
+
+    private enum CodingKeys: String, CodingKey {
+        case begin = "begin"
+        case finish = "finish"
+        case rollBack = "rollBack"
+    }
+
+    private enum BeginCodingKeys: String, CodingKey {
+        case major = "major"
+        case programs = "programs"
+        case at = "at"
+        case dryRun = "dryRun"
+    }
+
+    private enum FinishCodingKeys: String, CodingKey {
+        case dryRun = "dryRun"
+    }
+
+    private enum RollBackCodingKeys: String, CodingKey {
+        case dryRun = "dryRun"
+    }
+}
+
+extension Node {
+    mutating func judgeUpgrade(_ request: UpgradeRequest, _ document: ClusterDocument) -> CommandAnswer {
+        switch request {
+        case .begin(let major, let programs, let time, let dryRun):
+            let programs = PostgresPrograms(major: major, directory: programs)
+            return judgeBeginning(with: programs, at: time, dryRun: dryRun, document)
+        case .finish(let dryRun): return judgeFinish(dryRun: dryRun, document)
+        case .rollBack(let dryRun): return judgeRollback(dryRun: dryRun, document)
+        }
+    }
+
+    private mutating func judgeBeginning(
+        with programs: PostgresPrograms, at time: Int64, dryRun: Bool, _ document: ClusterDocument
+    ) -> CommandAnswer {
+        if let reason = changesBlocked(document) { return .tryAgain(reason) }
+        if let reason = document.unfinishedUpgrade { return .refused(reason) }
+        if isPaused { return .refused("the cluster is paused: run `matriarch resume` first") }
+        guard isOpen, isClusterSettled, let system = document.systemIdentifier,
+            let present = postgres.report?.version.flatMap({ Int($0.prefix { $0.isNumber }) })
+        else { return .tryAgain("the voters or the synchronous standbys are being changed") }
+        guard programs.major > present else {
+            return .refused("the cluster is on PostgreSQL \(present): --to must name a later version")
+        }
+        let awaited = document.members.filter { isAwaitedInUpgrade($0, document) }
+        let (version, known) = (raft.hard.acceptedVersion, document.upgrade?.systems ?? [])
+        let upgrade = MajorUpgrade(
+            id: "\(raft.term)-\(version.index)", from: present, to: programs.major,
+            programs: programs.directory, began: time, member: me, term: raft.term,
+            awaited: awaited.map(\.id),
+            reserve: reserve(among: awaited, document),
+            systems: known.contains(system) ? known : known + [system])
+        if !dryRun {
+            var next = document
+            next.upgrade = upgrade
+            drive(.propose(next))
+        }
+        return CommandAnswer(verdict: .accepted, lines: plan(of: upgrade, document), target: me)
+    }
+
+    /// Clients wait for the standbys that are near or synchronous, and keep up.
+    private func isAwaitedInUpgrade(_ member: Member, _ document: ClusterDocument) -> Bool {
+        guard member.id != me, member.region == document.primaryRegion || document.countsOn(member.id),
+            isReachable(member.id), let heard = report(of: member.id)?.report
+        else { return false }
+        return heard.dataState == .valid && heard.streaming && heard.isReplayHeld != true
+    }
+
+    /// The reserve must be able to take over alone, and another standby must stay for failovers.
+    private func reserve(among awaited: [Member], _ document: ClusterDocument) -> MemberID? {
+        let able = awaited.filter { !$0.neverLeads && $0.region == document.primaryRegion }
+        guard able.count >= 2 else { return nil }
+        func cost(_ member: Member) -> (Int, Int) { (document.countsOn(member.id) ? 1 : 0, member.priority) }
+        return able.filter { document.voters.contains($0.id) }.reversed().min { cost($0) < cost($1) }?.id
+    }
+
+    private func plan(of upgrade: MajorUpgrade, _ document: ClusterDocument) -> [String] {
+        let standbys = document.members.filter { $0.kind == .data && $0.id != me }.map { member in
+            if member.id == upgrade.reserve {
+                return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), stopped, until "
+                    + "`matriarch upgrade finish`; `matriarch upgrade rollback` goes back to it"
+            }
+            return upgrade.awaited.contains(member.id)
+                ? "\(member.id) links its own files, and follows"
+                : "\(member.id) is not waited for: it is cloned again unless it has all WAL"
+        }
+        let wayBack =
+            "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has started, the "
+            + "only way back is a backup from before"
+        return ["clients are held while \(me) runs pg_upgrade --link from \(upgrade.from) to \(upgrade.to)"]
+            + standbys + (upgrade.reserve == nil ? [wayBack] : [])
+    }
+
+    private mutating func judgeFinish(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+        guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
+        if upgrade.phase == .finished { return CommandAnswer(verdict: .accepted, lines: [upgrade.summary]) }
+        guard upgrade.phase == .switched else { return .refused("nothing to finish: \(upgrade.summary)") }
+        if let reason = changesBlocked(document) { return .tryAgain(reason) }
+        if !dryRun { drive(.propose(document.advancingUpgrade(to: .finished) { $0.failure = nil })) }
+        let lines = upgrade.reserve.map { ["\($0) changes to PostgreSQL \(upgrade.to), and follows"] } ?? []
+        return CommandAnswer(
+            verdict: .accepted,
+            lines: lines + ["the data of PostgreSQL \(upgrade.from) is removed, and with it the way back"],
+            target: upgrade.reserve)
+    }
+
+    private mutating func judgeRollback(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+        guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
+        guard upgrade.phase == .switched else { return .refused("nothing to roll back: \(upgrade.summary)") }
+        if let reserveObstacle { return .refused(reserveObstacle) }
+        if isPaused { return .refused("the cluster is paused: run `matriarch resume` first") }
+        guard !isDocumentChanging(document), !switchover.isRunning, document.loan == nil else {
+            return .tryAgain("another change of the cluster is under way")
+        }
+        if !dryRun { drive(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
+        let lines = [
+            "every write that PostgreSQL \(upgrade.to) has taken since the upgrade is lost",
+            "\(upgrade.reserve?.name ?? "") becomes the primary with PostgreSQL \(upgrade.from)",
+            "the other members are cloned from it; until then it has no standby",
+        ]
+        return CommandAnswer(verdict: .accepted, lines: lines, target: upgrade.reserve)
+    }
+
+    func upgradeStatus(_ document: ClusterDocument) -> UpgradeStatus? {
+        guard let upgrade = document.upgrade else { return nil }
+        var warnings: [String] = []
+        if upgrade.phase == .switched, let reserve = upgrade.reserve {
+            let others = document.members.filter { member in
+                !member.neverLeads && member.region == document.primaryRegion && member.id != reserve
+                    && member.id != document.primary?.member
+            }
+            let limit =
+                others.count == 1
+                ? "the cluster can't bear the loss of both \(document.primary?.member.name ?? "") and "
+                    + "\(others[0].id), and with one of them lost every write is on one disk"
+                : "the cluster has one standby less"
+            warnings.append(
+                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), stopped, and can't take over: "
+                    + "\(limit); run `matriarch upgrade finish` or `matriarch upgrade rollback`")
+        }
+        if upgrade.isInForce, !upgrade.isTended {
+            warnings.append("the planner's statistics are being gathered: queries may be slow until then")
+        }
+        return UpgradeStatus(upgrade, warnings: warnings)
+    }
+}

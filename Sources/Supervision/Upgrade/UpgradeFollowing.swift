@@ -1,0 +1,137 @@
+import Consensus
+
+// The rules by which each member brings its data in line with an upgrade (protocol: Major upgrade).
+
+extension Rule {
+    static let undoUpgrade = Rule(
+        name: "undo-upgrade", why: "The upgrade did not come about, so the old data is made usable again.",
+        applies: { $0.mustUndo },
+        action: { $0.mayTry(.undoUpgrade) ? $0.orderForStage(.undo) : .wait($0.failureText) })
+
+    static let tidyUpgrade = Rule(
+        name: "tidy-upgrade", why: "The files of an upgrade are removed when no member needs them any more.",
+        applies: { $0.areUpgradeFilesSpent && $0.jobs.upgrade == nil && $0.mayTry(.tidyUpgrade) },
+        action: { $0.orderForStage(.tidy) })
+
+    static let relink = Rule(
+        name: "relink",
+        why: "A standby that has replayed all of the old WAL stops, and links its files for the new version.",
+        applies: { $0.mayRelink },
+        action: { node in
+            guard let upgrade = node.view.upgrade else { return .wait(nil) }
+            if node.isAlive {
+                return node.hasReplayedOldWAL
+                    ? .order(.stop(bound: node.settings.stopTimeout)) : .wait("local WAL is being replayed")
+            }
+            if upgrade.phase == .converting { return .wait(upgrade.summary) }
+            return node.upgradeOrder(.relink(from: upgrade.member))
+        })
+
+    static let awaitUpgrade = Rule(
+        name: "await-upgrade",
+        why: "Until an upgrade is switched, abandoned or rolled back, no Postgres is started or promoted.",
+        remedy:
+            "bring back a majority of the voters, if one is missing; otherwise the upgrade ends by itself",
+        applies: { $0.isHeldForUpgrade && !killUnarmed.applies($0) },
+        action: { .wait($0.view.upgrade?.summary) })
+
+    static let stopOtherSystem = Rule(
+        name: "stop-other-system", why: "Data from before an upgrade or a rollback serves no clients.",
+        applies: { $0.holdsOtherSystem && $0.isAlive },
+        action: { .order(.stop(bound: $0.settings.stopTimeout)) })
+
+    static let install = Rule(
+        name: "install",
+        why: "The new data replaces the old once the state file says that it is the cluster's.",
+        applies: { $0.mustInstall },
+        action: { node in
+            if node.store.data.system != node.document?.systemIdentifier { return .write(node.installRecord) }
+            return node.mayTry(.install) ? node.upgradeOrder(.install) : .wait(node.failureText)
+        })
+
+    static let leaveToOwnSystem = Rule(
+        name: "leave-to-own-system", why: "A member with data of another version passes the leadership on.",
+        applies: { $0.holdsOtherSystem && $0.isLeader && !$0.isReserve && !$0.isAlone },
+        action: { node in
+            guard node.armedEpoch == nil else { return .disarm }
+            let reserve = node.view.upgrade?.phase == .rolledBack ? node.view.upgrade?.reserve : nil
+            return .release(
+                to: node.restartCandidate ?? reserve, "\(node.me): \(node.upgradeObjection ?? "")")
+        })
+
+    static let keepReserve = Rule(
+        name: "keep-reserve",
+        why: "One standby keeps the old data, stopped, for `matriarch upgrade rollback`.",
+        applies: { $0.isReserve && !$0.isLeader }, action: { .wait($0.upgradeObjection) })
+
+    static let cloneOtherSystem = Rule(
+        name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",
+        applies: { $0.holdsOtherSystem && !$0.isReserve },
+        action: { node in
+            let reason = node.upgradeObjection ?? ""
+            guard node.isSourceReachable else { return .wait("\(reason), and no primary is open to clone") }
+            var record = node.cloningRecord
+            record.divergence = nil
+            return .giveUp(record, reason)
+        })
+}
+
+extension Node {
+    /// An order about the local files, whichever upgrade they are of.
+    fileprivate func orderForStage(_ step: UpgradePlan.Step) -> Action {
+        guard let stage = postgres.report?.upgrade else { return .wait(nil) }
+        return .order(
+            .upgrade(UpgradePlan(step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
+    }
+
+    /// The upgrade has come far enough for the standbys to stop, and may still become or is the cluster's.
+    var isRelinkWanted: Bool {
+        guard let upgrade = view.upgrade else { return false }
+        return upgrade.phase == .converting || upgrade.phase == .relinking || upgrade.isInForce
+    }
+
+    /// A standby that the switch did not wait for relinks after it, while the primary keeps what it packed.
+    fileprivate var mayRelink: Bool {
+        guard isRelinkWanted, let upgrade = view.upgrade, upgrade.member != me, upgrading.failure == nil,
+            upgradeStage?.system == nil, isKnownStandby, let report = postgres.report, !report.isTorn,
+            report.systemIdentifier == upgrade.former?.system ?? document?.systemIdentifier
+        else { return false }
+        if upgrade.isInForce, isReserve || isLeader { return false }
+        guard isAlive else { return postgres.state == .stopped }
+        guard postgres.state == .standby, let end = upgrade.stoppedAt, let mine = report.position else {
+            return false
+        }
+        return mine.timeline == end.timeline && mine.lsn >= end.lsn && report.unpromotable == nil
+    }
+
+    fileprivate var hasReplayedOldWAL: Bool {
+        guard let end = view.upgrade?.stoppedAt, let replayed = postgres.report?.replayed else {
+            return false
+        }
+        return replayed >= end.lsn
+    }
+
+    /// Writing it also puts the committed document on disk: an agent that starts must know the new data.
+    fileprivate var installRecord: DataRecord {
+        var record = store.data
+        (record.system, record.lostBranches) = (document?.systemIdentifier, nil)
+        guard let upgrade = view.upgrade else { return record }
+        if upgrade.member == me {
+            record.intent = .promoting(epoch: upgrade.term, timeline: 1)
+        } else if upgrade.reserve == me || !upgrade.awaited.contains(me) {
+            record.state = .joining
+        }
+        return record
+    }
+
+    fileprivate var areUpgradeFilesSpent: Bool {
+        guard postgres.report?.upgrade != nil, !mustUndo, !mustInstall else { return false }
+        guard let upgrade = view.upgrade, let stage = upgradeStage else { return true }
+        if upgrade.phase == .abandoned || upgrade.phase == .rolledBack { return true }
+        guard upgrade.phase == .finished, stage.step == .installed else { return false }
+        return !peers.reports.contains { heard in
+            isReachable(heard.member) && heard.member != me && heard.report.dataState == .valid
+                && heard.report.systemIdentifier == upgrade.former?.system
+        }
+    }
+}

@@ -1,0 +1,191 @@
+import Consensus
+
+// The rules by which the leader takes an upgrade from phase to phase (protocol: Major upgrade).
+
+extension Rule {
+    static let callOffUpgrade = Rule(
+        name: "call-off-upgrade",
+        why: "pg_upgrade and relinking are cancelled when the upgrade can't go on or the node stops.",
+        applies: { node in
+            guard let job = node.jobs.foreground, !job.isCancelled, case .upgrade(let plan) = job.order
+            else { return false }
+            switch plan.step {
+            case .convert: return node.isStopping || node.ledUpgrade == nil || node.upgradeObstacle != nil
+            case .relink: return node.isStopping || plan.id != node.view.upgrade?.id || !node.isRelinkWanted
+            case .prepare, .install, .undo, .tend, .tidy: return false
+            }
+        },
+        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade does not go on here") })
+
+    static let abandonUpgrade = Rule(
+        name: "abandon-upgrade",
+        why: "Before the switch, any failure or change of the leader ends an upgrade with the old version.",
+        applies: { $0.upgradeObstacle != nil && $0.raft.canPropose },
+        action: { node in node.advanceUpgrade(to: .abandoned) { $0.failure = node.upgradeObstacle?.bounded } }
+    )
+
+    static let prepareUpgrade = Rule(
+        name: "prepare-upgrade",
+        why: "What can be done while clients write is done before the primary stops.",
+        applies: { node in
+            node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step != .prepared
+                && node.jobs.upgrade == nil && node.upgradeObstacle == nil
+        },
+        action: { $0.upgradeOrder(.prepare) })
+
+    static let holdClients = Rule(
+        name: "hold-clients", why: "The upgrade is prepared, so all members hold their clients.",
+        applies: { node in
+            node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
+                && node.jobs.upgrade == nil && node.raft.canPropose
+        },
+        action: { $0.advanceUpgrade(to: .stopping) })
+
+    static let stopForUpgrade = Rule(
+        name: "stop-for-upgrade", why: "An upgrade and its rollback begin with a clean stop of the primary.",
+        applies: { node in
+            guard node.isHeldForUpgrade, node.isLeader, node.isAlive else { return false }
+            return node.ledUpgrade?.phase == .stopping
+                || node.view.upgrade?.phase == .rollingBack && node.armedEpoch != nil
+        },
+        action: { .order(.stop(bound: $0.settings.stopTimeout, draining: $0.settings.drainTimeout)) })
+
+    static let beginConversion = Rule(
+        name: "begin-conversion", why: "pg_upgrade begins when the standbys have all of the old WAL.",
+        applies: { $0.ledUpgrade?.phase == .stopping && $0.raft.canPropose && $0.standbysBehindStop.isEmpty },
+        action: { node in
+            node.advanceUpgrade(to: .converting) { $0.stoppedAt = node.postgres.report?.settled }
+        })
+
+    static let convert = Rule(
+        name: "convert", why: "The primary runs pg_upgrade, and records the new data's system identifier.",
+        applies: { $0.ledUpgrade?.phase == .converting && $0.raft.canPropose },
+        action: { node in
+            guard let system = node.upgradeStage?.system else { return node.upgradeOrder(.convert) }
+            return node.advanceUpgrade(to: .relinking) {
+                ($0.newSystem, $0.systems) = (system, $0.systems + [system])
+            }
+        })
+
+    static let switchVersion = Rule(
+        name: "switch-version", why: "The new data becomes the cluster's when the standbys have it on disk.",
+        applies: { $0.ledUpgrade?.phase == .relinking && $0.raft.canPropose && $0.standbysToRelink.isEmpty },
+        action: { node in node.document.map { .propose($0.switchingVersion(), "") } ?? .wait(nil) })
+
+    static let rollBackVersion = Rule(
+        name: "roll-back-version",
+        why: "No primary of the new version runs any more, so the old data becomes the cluster's again.",
+        applies: { $0.view.upgrade?.phase == .rollingBack && $0.isLeader && $0.raft.canPropose },
+        action: { node in
+            guard let document = node.document else { return .wait(nil) }
+            guard let obstacle = node.reserveObstacle else {
+                return .propose(document.rollingBackVersion(), "")
+            }
+            guard node.now - node.listensSince >= node.upgradePatience else { return .wait(obstacle) }
+            return node.advanceUpgrade(to: .switched) { $0.failure = obstacle }
+        })
+
+    static let tendUpgrade = Rule(
+        name: "tend-upgrade",
+        why: "After a change of version the planner needs statistics, and the repository the new version.",
+        applies: { node in
+            guard let upgrade = node.view.upgrade, upgrade.former != nil, !upgrade.isTended else {
+                return false
+            }
+            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.tendUpgrade)
+        },
+        action: { node in
+            guard let upgrade = node.view.upgrade else { return .wait(nil) }
+            guard node.upgrading.hasTended else {
+                return node.upgradeOrder(.tend(analyzes: upgrade.isInForce, node.document?.backup))
+            }
+            let isOver = upgrade.phase == .switched && upgrade.reserve == nil
+            return node.advanceUpgrade(to: isOver ? .finished : upgrade.phase) { $0.isTended = true }
+        })
+}
+
+extension Node {
+    /// The time that the standbys have to replay the rest of the WAL and to relink.
+    static let relinkTimeout = Duration.seconds(300)
+
+    /// How long an upgrade waits for a member that does not answer.
+    fileprivate var upgradePatience: Duration { max(raft.timings.lease * 3, .seconds(10)) }
+
+    fileprivate var listensSince: Instant { max(upgrading.since, leadership?.startedAt ?? now) }
+
+    /// The undecided upgrade that this leader began in its present term.
+    fileprivate var ledUpgrade: MajorUpgrade? {
+        guard let upgrade = view.upgrade, upgrade.phase.isUndecided, isLeader else { return nil }
+        return upgrade.member == me && upgrade.term == raft.term ? upgrade : nil
+    }
+
+    fileprivate func advanceUpgrade(
+        to phase: MajorUpgrade.Phase, _ change: (inout MajorUpgrade) -> Void = { _ in }
+    ) -> Action {
+        document.map { .propose($0.advancingUpgrade(to: phase, change), "") } ?? .wait(nil)
+    }
+
+    /// Why this leader must abandon the undecided upgrade; nil when it need not.
+    fileprivate var upgradeObstacle: String? {
+        guard view.upgrade?.phase.isUndecided == true, isLeader else { return nil }
+        guard let upgrade = ledUpgrade else { return "a new leader was elected meanwhile" }
+        if let lost = upgrade.awaited.lazy.compactMap({ obstacle(at: $0, upgrade) }).first { return lost }
+        if let failure = upgrading.failure { return "on \(me): \(failure)" }
+        switch upgrade.phase {
+        case .preparing:
+            if document?.switchover != nil { return "a switchover came first" }
+            return isOpen ? nil : "\(me) is no longer open as primary"
+        case .stopping:
+            if isAlive { return nil }
+            if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
+            let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
+            return waited < upgradePatience
+                ? nil : standbysBehindStop.first.map { "\($0) lacks the last WAL" }
+        case .relinking where now - upgrading.since >= Node.relinkTimeout:
+            return standbysToRelink.first.map { "\($0) has not relinked in time" }
+        default: return nil
+        }
+    }
+
+    private func obstacle(at member: MemberID, _ upgrade: MajorUpgrade) -> String? {
+        guard let heard = report(of: member), now - heard.at < upgradePatience else {
+            return "\(member) does not answer"
+        }
+        if heard.report.dataState != .valid { return "\(member) \(heard.report.dataState.condition)" }
+        guard let progress = heard.report.upgrade, progress.id == upgrade.id else { return nil }
+        return progress.failure.map { "on \(member): \($0)" }
+    }
+
+    fileprivate var standbysBehindStop: [MemberID] {
+        view.upgrade?.awaited.filter { member in
+            guard let end = postgres.report?.settled, let theirs = report(of: member)?.report.position else {
+                return true
+            }
+            return theirs.timeline != end.timeline || theirs.lsn < end.lsn
+        } ?? []
+    }
+
+    fileprivate var standbysToRelink: [MemberID] {
+        view.upgrade?.awaited.filter { member in
+            let progress = report(of: member)?.report.upgrade
+            return progress?.id != view.upgrade?.id || progress?.isRelinked != true
+        } ?? []
+    }
+
+    /// Why the reserve could not take over with the old data now; nil when it could.
+    var reserveObstacle: String? {
+        guard let upgrade = view.upgrade, let reserve = upgrade.reserve, let document,
+            let record = document.member(reserve)
+        else { return "no member has kept the old data" }
+        guard isReachable(reserve), let heard = reserve == me ? ownReport() : report(of: reserve)?.report
+        else { return "\(reserve), which keeps the old data, does not answer" }
+        guard heard.dataState == .valid, heard.systemIdentifier == upgrade.former?.system else {
+            return "\(reserve) no longer has the old data"
+        }
+        if record.neverLeads || record.isLeaving || record.region != document.primaryRegion {
+            return "\(reserve), which keeps the old data, may not lead"
+        }
+        return document.voters.current.contains(reserve) && !document.voters.isJoint
+            ? nil : "\(reserve), which keeps the old data, has no vote"
+    }
+}

@@ -1,0 +1,172 @@
+import Consensus
+
+/// What a member remembers of the upgrade in its document.
+struct Upgrading: Sendable {
+    private var known: (id: String, phase: MajorUpgrade.Phase)?
+    /// When this agent learned of the phase.
+    private(set) var since: Instant
+    /// When the last phase that held clients ended; nil during such a phase.
+    private(set) var holdEndedAt: Instant?
+    /// Why a step towards the new data failed here. It is not tried again in this upgrade.
+    private(set) var failure: String?
+    /// This primary has brought statistics and the backup repository up to date.
+    private(set) var hasTended = false
+
+    init(_ upgrade: MajorUpgrade?, now: Instant) {
+        known = upgrade.map { ($0.id, $0.phase) }
+        since = now
+    }
+
+    /// - Returns: whether the phase is a new one.
+    mutating func committed(_ upgrade: MajorUpgrade, at now: Instant) -> Bool {
+        if let known, known == (upgrade.id, upgrade.phase) { return false }
+        if known?.id != upgrade.id { failure = nil }
+        holdEndedAt = known?.phase.holdsClients == true && !upgrade.phase.holdsClients ? now : nil
+        (known, since) = ((upgrade.id, upgrade.phase), now)
+        return true
+    }
+
+    mutating func finished(_ plan: UpgradePlan, trouble: String?) {
+        guard plan.id == known?.id else { return }
+        switch plan.step {
+        case .prepare, .convert, .relink: failure = trouble
+        case .tend(let analyzes, _): hasTended = trouble == nil && analyzes == (known?.phase != .rolledBack)
+        case .install, .undo, .tidy: break
+        }
+    }
+
+    mutating func systemChanged() { hasTended = false }
+}
+
+/// What the rules ask about an upgrade and the local data.
+extension Node {
+    /// No Postgres takes clients, is started or is promoted until the upgrade reaches its next phase.
+    var isHeldForUpgrade: Bool { view.upgrade?.phase.holdsClients ?? false }
+
+    /// The time that a primary has to open for the clients that an upgrade has held.
+    private static let reopeningTime = Duration.seconds(60)
+
+    /// An upgrade holds the clients, or has held them, and no primary has opened since.
+    var isWaitingForUpgrade: Bool {
+        guard let end = upgrading.holdEndedAt else { return isHeldForUpgrade }
+        let opened = leadership?.primary.openedAt ?? peers.openBeacon?.at
+        return now - end < Node.reopeningTime && opened ?? .zero <= end
+    }
+
+    /// The local files of the document's upgrade; nil when there are none, or only another upgrade's.
+    var upgradeStage: UpgradeStage? {
+        guard let upgrade = view.upgrade, let stage = postgres.report?.upgrade else { return nil }
+        return stage.id == upgrade.id ? stage : nil
+    }
+
+    /// The local data was the cluster's before an upgrade or a rollback, or was about to become it.
+    var holdsOtherSystem: Bool {
+        guard let upgrade = view.upgrade, let mine = postgres.report?.systemIdentifier else { return false }
+        return mine != document?.systemIdentifier && upgrade.systems.contains(mine)
+            && store.data.state != .cloning
+    }
+
+    /// This member keeps the old data for a rollback.
+    var isReserve: Bool {
+        guard let upgrade = view.upgrade, upgrade.phase.keepsReserve, upgrade.reserve == me else {
+            return false
+        }
+        return store.data.state == .valid && postgres.report?.systemIdentifier == upgrade.former?.system
+    }
+
+    /// The cluster's data lies ready beside the local data, or is being moved into its place.
+    var mustInstall: Bool {
+        guard let stage = upgradeStage, stage.system == document?.systemIdentifier else { return false }
+        return stage.step != .installed && !isReserve && store.data.state != .cloning
+    }
+
+    /// pg_upgrade has worked on the local data for an upgrade that did not come about.
+    var mustUndo: Bool {
+        guard let stage = postgres.report?.upgrade, stage.step.barsOldData else { return false }
+        return !mustInstall && !(upgradeStage != nil && view.upgrade?.phase.isUndecided == true)
+    }
+
+    /// Why an upgrade keeps this member from being promoted; nil when none does.
+    var upgradeObjection: String? {
+        guard holdsOtherSystem, !mustInstall else { return nil }
+        if isReserve { return "it keeps the old data until `matriarch upgrade finish`" }
+        let change = view.upgrade?.phase == .rolledBack ? "rollback" : "upgrade"
+        return "its data is from before the \(change)"
+    }
+
+    var upgradeProgress: UpgradeProgress? {
+        guard let upgrade = view.upgrade, upgrade.phase.isUndecided else { return nil }
+        return UpgradeProgress(
+            id: upgrade.id, isRelinked: upgradeStage?.step == .relinked, failure: upgrading.failure?.bounded)
+    }
+
+    func upgradeOrder(_ step: UpgradePlan.Step) -> Action {
+        guard let upgrade = view.upgrade else { return .wait(nil) }
+        let programs = PostgresPrograms(major: upgrade.to, directory: upgrade.programs)
+        return .order(.upgrade(UpgradePlan(step, id: upgrade.id, programs: programs)))
+    }
+
+    /// The system identifier to which the positions in this member's messages belong; nil in a cluster that
+    /// has had one only.
+    var systemToTell: UInt64? { view.upgrade == nil ? nil : document?.systemIdentifier }
+
+    /// Whether the member answered a freeze by a document with the same system identifier as this one's.
+    func isOfThisSystem(_ answer: FreezeAnswer, from member: MemberID) -> Bool {
+        guard answer.system != nil || view.upgrade != nil else { return true }
+        return answer.system ?? report(of: member)?.report.systemIdentifier == document?.systemIdentifier
+    }
+
+    /// Called with each committed document. Positions of two systems are never compared, so a change of the
+    /// system identifier drops all that were heard.
+    mutating func followUpgrade(after former: ClusterDocument?) {
+        guard let upgrade = view.upgrade else { return }
+        let system = document?.systemIdentifier
+        if former?.systemIdentifier != system {
+            peers.forgetPositions()
+            (archiving, slots, rejoin) = (Archiving(), Slots(now: now), Rejoin())
+            leadership?.promotion = Promotion(term: raft.term, startedAt: now)
+            switchover.forgetFinal()
+            upgrading.systemChanged()
+        }
+        peers.admitPositions(of: system)
+        guard upgrading.committed(upgrade, at: now), isLeader else { return }
+        let isBad = upgrade.phase == .abandoned || upgrade.phase == .switched && upgrade.failure != nil
+        record(isBad ? .upgradeFails : .upgrade, isBad ? .alarm : .notice, upgrade.summary)
+    }
+
+    mutating func concludeUpgradeStep(_ plan: UpgradePlan, _ outcome: PostgresOutcome) {
+        upgrading.finished(plan, trouble: outcome.result.trouble)
+        if plan.step == .install, outcome.result == .done { jobs.dataReplaced() }
+    }
+}
+
+extension MajorUpgrade {
+    /// The phase, as an event and the command say it.
+    public var summary: String { UpgradeStatus(self, warnings: []).summary }
+}
+
+extension UpgradeStatus {
+    init(_ upgrade: MajorUpgrade, warnings: [String]) {
+        let isKept = upgrade.phase.isUndecided || upgrade.phase.keepsReserve
+        self.init(
+            id: upgrade.id, from: upgrade.from, to: upgrade.to, phase: upgrade.phase,
+            reserve: isKept ? upgrade.reserve?.name : nil, failure: upgrade.failure, warnings: warnings)
+    }
+
+    public var summary: String {
+        let name = "the upgrade to PostgreSQL \(to)"
+        switch phase {
+        case .preparing: return "\(name) is being prepared; clients go on writing"
+        case .stopping: return "clients are held, and the primary stops for \(name)"
+        case .converting: return "pg_upgrade runs on the primary"
+        case .relinking: return "the standbys link their files for PostgreSQL \(to)"
+        case .switched:
+            return (failure.map { "the rollback is abandoned: \($0); " } ?? "")
+                + "the cluster is on PostgreSQL \(to)"
+        case .finished: return "\(name) is finished"
+        case .abandoned: return "\(name) is abandoned, and no write is lost: \(failure ?? "")"
+        case .rollingBack: return "clients are held, and the primary stops for the rollback"
+        case .rolledBack: return "\(name) is rolled back: the cluster is on PostgreSQL \(from)"
+        }
+    }
+}

@@ -1,0 +1,58 @@
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+/// A major upgrade by three versions: from 15 to 18, or from 14 to 17.
+enum NewPostgres {
+    static let major = ChosenPostgres.major + 3
+
+    static var bin: String { get throws { try PostgresInstallation.installed(major).bin } }
+    static var upgrade: [String] {
+        get throws { ["upgrade", "--to", String(major), "--bin-directory", try bin, "--yes"] }
+    }
+}
+
+extension HerdNode {
+    /// - Returns: what the command printed.
+    @discardableResult
+    func upgrade() throws -> String {
+        let outcome = try command(NewPostgres.upgrade, within: .seconds(300))
+        try #require(outcome.status == 0, "\(outcome)")
+        return outcome.output
+    }
+
+    var dataVersion: Int? {
+        (try? Files.readText(dataDirectory + "/PG_VERSION")).flatMap { Int($0.filter(\.isNumber)) }
+    }
+
+    func value(_ question: String) throws -> String? {
+        try Session(database, within: .seconds(10)).value(question, within: .seconds(60))
+    }
+}
+
+extension Herd {
+    /// The member that keeps the old data.
+    func reserve() throws -> HerdNode { try node(try #require(try primary().view().upgrade?.reserve)) }
+
+    /// All members run this version, have sound tables and indexes, and keep nothing of the other.
+    func expectSound(on major: Int, _ members: [HerdNode]? = nil) throws {
+        let members = members ?? nodes
+        try until(.whole(members.map(\.name)), seenBy: members, within: Arena.patience)
+        try Session(try primary().database, within: .seconds(10)).run("create extension if not exists amcheck")
+        for node in members {
+            try until("\(node.name) has amcheck and no leftovers", within: Arena.patience) {
+                try node.value("select count(*) from pg_extension where extname = 'amcheck'") == "1"
+                    && ![".upgrade", ".previous"].contains { Files.exists(node.dataDirectory + $0) }
+            }
+            #expect(try node.value("show server_version_num")?.prefix(2) == "\(major)")
+            let door = node.database
+            let server = "host=\(door.address) port=\(door.port) user=\(door.user) dbname=\(door.database)"
+            try Tool.run(
+                [
+                    "env", "PGPASSWORD=\(door.password)", try NewPostgres.bin + "/pg_amcheck", "--heapallindexed",
+                    "--exclude-schema=information_schema", server,
+                ], within: .seconds(300))
+        }
+    }
+}
