@@ -28,19 +28,21 @@ struct BackupList: Decodable {
     }
 }
 
-/// A `matriarch backup create` that the test does not wait for yet.
-final class BackgroundBackup: Sendable {
+/// A command that the test does not wait for yet.
+final class BackgroundCommand: Sendable {
     private let ended = Mutex<Result<Tool.Outcome, any Error>?>(nil)
 
-    init(on node: HerdNode) throws {
-        try Thread.start(name: "backup-create") { [self] in
-            let result = Result { try node.command("backup", "create", within: .seconds(240)) }
+    var hasEnded: Bool { ended.withLock { $0 != nil } }
+
+    init(_ words: [String], on node: HerdNode) throws {
+        try Thread.start(name: "command") { [self] in
+            let result = Result { try node.command(words, within: .seconds(240)) }
             ended.withLock { $0 = result }
         }.detach()
     }
 
     func outcome(in herd: Herd) throws -> Tool.Outcome {
-        try herd.until("backup create ends", within: .seconds(240)) { ended.withLock { $0 != nil } }
+        try herd.until("the command ends", within: .seconds(240)) { hasEnded }
         return try #require(ended.withLock { $0 }).get()
     }
 }
@@ -55,12 +57,13 @@ extension Herd {
     }
 
     /// Begins a full backup, and stops pgBackRest while it copies.
-    func heldBackup(askedOn asker: HerdNode) throws -> (command: BackgroundBackup, process: Processes.Entry) {
+    func heldBackup(askedOn asker: HerdNode) throws -> (command: BackgroundCommand, process: Processes.Entry)
+    {
         let (primary, before) = (try primary(), try repositoryFiles("2*F"))
         // A sparse file takes no room, and minutes to copy.
         let ballast = primary.dataDirectory + "/ballast"
         try Tool.run(["truncate", "--size=200G", ballast])
-        let command = try BackgroundBackup(on: asker)
+        let command = try BackgroundCommand(["backup", "create"], on: asker)
         var found: Processes.Entry?
         try until("pgBackRest copies", within: Arena.patience) {
             found = primary.processes.first { Processes.arguments($0.pid).last == "backup" }

@@ -25,17 +25,21 @@ extension RealPostgres {
                 let primary = try herd.primary()
                 try Session(primary.database, within: .seconds(10)).run(Self.orders)
                 let sum = try primary.value(Self.sum)
-                try herd.until("all have the table") { herd.nodes.allSatisfy { (try? $0.value(Self.sum)) == sum } }
+                try herd.until("all have the table") {
+                    herd.nodes.allSatisfy { (try? $0.value(Self.sum)) == sum }
+                }
                 let inodes = try herd.nodes.map(inode)
                 let said = try herd.others(than: primary)[0].upgrade()
                 let reserve = try herd.reserve()
                 #expect(said.contains("\(reserve.name) keeps the data of PostgreSQL \(ChosenPostgres.major)"))
                 #expect(try primary.order("status").output.contains("can't take over"))
                 #expect(try primary.view().synchronous.need == 1)
-                #expect(reserve.dataVersion == ChosenPostgres.major && primary.dataVersion == NewPostgres.major)
+                #expect(
+                    reserve.dataVersion == ChosenPostgres.major && primary.dataVersion == NewPostgres.major)
                 try trial.writesGoOn(through: herd.entrances)
-                #expect(!trial.writer.errors.contains { $0.0.contains("no primary") }, "\(trial.writer.errors)")
-                #expect(try primary.command("reinit", reserve.name, "--yes").error.contains("upgrade finish"))
+                #expect(
+                    !trial.writer.errors.contains { $0.0.contains("no primary") }, "\(trial.writer.errors)")
+                #expect(try primary.command("reinit", reserve.name).error.contains("upgrade finish"))
 
                 try primary.order("upgrade", "finish")
                 try herd.expectSound(on: NewPostgres.major)

@@ -143,7 +143,8 @@ extension RealPostgres {
                 try standby.kill(.agent)
                 let isAway = Condition("it is away") { $0.member(standby.name)?.reachable == false }
                 try herd.until(isAway, seenBy: [primary])
-                expect(try dryRun(on: primary), 0, "on \(standby.name): it is away", "only way back is a backup")
+                expect(
+                    try dryRun(on: primary), 0, "on \(standby.name): it is away", "only way back is a backup")
                 try herd.machine.makeDirectory(standby.dataDirectory + ".rehearsal")
                 try standby.start()
                 try herd.until("the next agent removes the files") { !hasLeftovers(standby) }

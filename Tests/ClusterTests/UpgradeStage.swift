@@ -39,7 +39,8 @@ extension Herd {
     func expectSound(on major: Int, _ members: [HerdNode]? = nil) throws {
         let members = members ?? nodes
         try until(.whole(members.map(\.name)), seenBy: members, within: Arena.patience)
-        try Session(try primary().database, within: .seconds(10)).run("create extension if not exists amcheck")
+        try Session(try primary().database, within: .seconds(10)).run(
+            "create extension if not exists amcheck")
         for node in members {
             try until("\(node.name) has amcheck and no leftovers", within: Arena.patience) {
                 try node.value("select count(*) from pg_extension where extname = 'amcheck'") == "1"
@@ -50,7 +51,8 @@ extension Herd {
             let server = "host=\(door.address) port=\(door.port) user=\(door.user) dbname=\(door.database)"
             try Tool.run(
                 [
-                    "env", "PGPASSWORD=\(door.password)", try NewPostgres.bin + "/pg_amcheck", "--heapallindexed",
+                    "env", "PGPASSWORD=\(door.password)", try NewPostgres.bin + "/pg_amcheck",
+                    "--heapallindexed",
                     "--exclude-schema=information_schema", server,
                 ], within: .seconds(300))
         }

@@ -119,7 +119,9 @@ import Testing
         try untilWritten(herd)
     }
 
-    @Test(arguments: Loss.allCases, [MajorUpgrade.Phase.preparing, .stopping, .converting, .relinking, .switched])
+    @Test(
+        arguments: Loss.allCases,
+        [MajorUpgrade.Phase.preparing, .stopping, .converting, .relinking, .switched])
     func aLossInAnyPhaseEndsInOneWholeCluster(_ loss: Loss, _ phase: MajorUpgrade.Phase) throws {
         for (delay, time) in [(0, 300), (40, 15_000)] {
             let herd = whole()

@@ -184,6 +184,7 @@ enum EffectText {
             words.append("paused" + (pause.milliseconds.map { " for \($0) ms" } ?? ""))
         }
         if let disk = document.fullDisk { words.append("read-only for \(disk.member)") }
+        if let upgrade = document.upgrade { words.append("upgrade \(upgrade.id) \(upgrade.phase.rawValue)") }
         if !document.relays.isEmpty { words.append("relayed by \(names(document.relays))") }
         if let wish = document.switchover { words.append("switchover \(wish.from)→\(wish.target)") }
         if let loan = document.loan { words.append("vote lent to \(loan.target) by \(names(loan.before))") }

@@ -386,6 +386,7 @@ extension Stage {
             dataState: command["data"].flatMap { DataState(rawValue: $0) } ?? .valid,
             unpromotable: command["unpromotable"].map(spaced), isLastPrimary: command.has("last"),
             lastPrimary: try command["heard"].map(words.position))
+        answer.system = try words.optional("system")
         answer.begunRecordEnd = command["begun-until"].flatMap { LSN($0) }
         return answer
     }

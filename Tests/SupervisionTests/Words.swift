@@ -12,7 +12,7 @@ struct Words {
     private static let documentKeys = [
         "members", "voters", "next", "primary", "epoch", "timeline", "switchover", "founding", "lag",
         "removed", "loan", "mode", "copies", "need", "copies-next", "need-next", "floor",
-        "from", "word-for",
+        "from", "word-for", "upgrade",
     ]
     private static let documentWords = ["reserved", "system-known", "paused"]
 
@@ -107,6 +107,7 @@ struct Words {
             document.overrides.append(
                 Override(.failover, target: MemberID(named), consent, term: 0, loss: []))
         }
+        if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("paused") { document.pause = Pause(since: .none) }
         for gone in names("removed") ?? [] {
@@ -117,6 +118,25 @@ struct Words {
         document.diskReadOnlyAt = try optional("disk-limit") ?? document.diskReadOnlyAt
         try change(&document.durability)
         return document
+    }
+
+    /// The primary upgrades from system 7 to 8, and its WAL ended at 2:0/700. The last member is the reserve.
+    private func upgrade(_ known: ClusterDocument, to word: String) throws -> ClusterDocument {
+        guard let phase = MajorUpgrade.Phase(rawValue: word), let primary = known.primary else {
+            throw command.unknown()
+        }
+        var document = known
+        let others = known.members.map(\.id).filter { $0 != primary.member }
+        document.upgrade =
+            try known.upgrade
+            ?? MajorUpgrade(
+                id: "u", from: 15, to: 18, began: 0, member: primary.member, term: primary.epoch,
+                awaited: others, reserve: others.last, stoppedAt: position("2:0/700"), newSystem: 8,
+                systems: [7, 8])
+        if !phase.isUndecided, phase != .abandoned, document.upgrade?.former == nil {
+            document = document.switchingVersion()
+        }
+        return phase == .rolledBack ? document.rollingBackVersion() : document.advancingUpgrade(to: phase)
     }
 
     private func grow(
@@ -226,6 +246,8 @@ struct Words {
             report.streamingName = command["as"] ?? "matriarch:a:1"
         }
         report.systemIdentifier = try optional("system") ?? report.systemIdentifier
+        (report.version, report.upgrade) = (command["version"] ?? known.version, known.upgrade)
+        if let step = command["stage"].flatMap(UpgradeStage.Step.init) { report.upgrade?.step = step }
         report.foundingMarker = try optional("marker") ?? report.foundingMarker
         report.checkpointTimeline = try optional("checkpoint") ?? report.checkpointTimeline
         if let text = command["acks"] { report.standbys = try acknowledgements(text) }
@@ -297,6 +319,8 @@ struct Words {
             frozenTerm: 0, agentVersion: "1")
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
+        report.systemIdentifier = try optional("system")
+        report.upgrade = command["relinked"].map { UpgradeProgress(id: $0, isRelinked: true, failure: nil) }
         report.securityRevision = try optional("revision")
         report.archivedUpTo = try command["archived"].map(position)
         report.showsOwnCertificate = command["certificate"].map { $0 == "own" }

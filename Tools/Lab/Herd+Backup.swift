@@ -11,8 +11,10 @@ extension Machine {
     /// scripts/pgbackrest has run.
     var unpackedPgBackRest: String? {
         guard let major = try? PostgresInstallation.chosen().major, major > 15 else { return nil }
-        return Machine.fetched("pgbackrest/pgbackrest")
+        return Machine.newestPgBackRest
     }
+
+    public static var newestPgBackRest: String? { fetched("pgbackrest/pgbackrest") }
 
     /// The pgBackRest that the nodes run.
     public var pgBackRest: String { unpackedPgBackRest ?? "/usr/bin/pgbackrest" }

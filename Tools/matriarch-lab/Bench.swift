@@ -21,7 +21,7 @@ struct Bench {
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, boot, rejoin, idle
-        case copies, tls, backups, moving, tuning
+        case copies, tls, backups, moving, tuning, upgrade
     }
 
     private var runs = 3
@@ -84,6 +84,7 @@ struct Bench {
             case .moves: try MoveBench().measure(runs: runs)
             case .moving: try MovingBench().measure(runs: runs)
             case .tuning: try TuningBench(runs: runs).measure()
+            case .upgrade: try UpgradeBench(runs: runs).measure()
             case .faults: try runFaults()
             case .idle: try IdleBench(span: idle).measure()
             case .rejoin: try RejoinBench(runs: runs).measure()

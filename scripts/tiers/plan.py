@@ -82,7 +82,10 @@ BACKUPS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",
 )
 MOVING = ("MovingTests/",)
-UPGRADE = ("/UpgradeCheckTests/",)
+UPGRADE = (
+    "^ClusterTests.*/Upgrade(Loss|Content|Check)Tests/",
+    "^ClusterTests.*/MajorUpgradeTests/",
+)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
 CROWD = ("/CrowdTests/",)
