@@ -6,10 +6,6 @@ import Testing
 extension RealPostgres {
     @Suite("What a major upgrade carries", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
     struct UpgradeContentTests {
-        private func entries(of path: String, on node: HerdNode) throws -> [String] {
-            try node.run(["ls", path]).output.split(separator: "\n").map(String.init)
-        }
-
         @Test(
             "Tablespaces, wal_directory, settings and backups go along, also back; an absent member is cloned"
         )
@@ -31,7 +27,7 @@ extension RealPostgres {
                     for node in herd.nodes {
                         #expect(try node.value("select count(*) from spaced") == "1000")
                         #expect(try node.value("show work_mem") == "7MB")
-                        #expect(try entries(of: space, on: node).map { $0.prefix(5) } == ["PG_\(major)"])
+                        #expect(try Files.list(node.ownVolume + "/fast").map { $0.prefix(5) } == ["PG_\(major)"])
                         let link = try Tool.run(["readlink", node.dataDirectory + "/pg_wal"])
                         #expect(link.hasPrefix(node.volume + "/wal"))
                     }
