@@ -27,7 +27,8 @@ extension RealPostgres {
                     for node in herd.nodes {
                         #expect(try node.value("select count(*) from spaced") == "1000")
                         #expect(try node.value("show work_mem") == "7MB")
-                        #expect(try Files.list(node.ownVolume + "/fast").map { $0.prefix(5) } == ["PG_\(major)"])
+                        #expect(
+                            try Files.list(node.ownVolume + "/fast").map { $0.prefix(5) } == ["PG_\(major)"])
                         let link = try Tool.run(["readlink", node.dataDirectory + "/pg_wal"])
                         #expect(link.hasPrefix(node.volume + "/wal"))
                     }
@@ -94,6 +95,14 @@ extension RealPostgres {
         func failure() throws {
             try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
                 let primary = try herd.primary()
+                let foreign = primary.dataDirectory + ".upgrade"
+                try herd.machine.makeDirectory(foreign)
+                try herd.machine.write("15", to: foreign + "/PG_VERSION")
+                let refused = try primary.command(NewPostgres.upgrade, within: .seconds(240))
+                #expect(
+                    refused.status == 1 && refused.error.contains("move that directory away"), "\(refused)")
+                try Files.removeDurably(foreign + "/PG_VERSION")
+
                 let command = try BackgroundCommand(NewPostgres.upgrade, on: primary)
                 try herd.until("it is prepared", within: .seconds(240)) {
                     try primary.view().upgrade?.phase == "preparing"

@@ -138,6 +138,8 @@ public final class SingleWriterWatch: Sendable {
         let sql =
             "insert into \(SingleWriterWatch.table) values ('\(door.node)')"
             + " returning substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
+            // A major upgrade begins at timeline 1 again.
+            + " || ' of ' || (select system_identifier from pg_control_system())"
         var session: Session?
         while !state.withLock({ $0.stopped }) {
             let began = Moment.current

@@ -56,6 +56,9 @@ struct UpgradeFiles {
     func begin(_ plan: UpgradePlan, on control: ControlData, needing names: [String]) throws -> Record {
         let programs = try instance.find(plan.programs, needing: names)
         try discard()
+        if let name = try otherNames().first {
+            throw PostgresError.refused("\(place.directory) holds \(name)", "move that directory away")
+        }
         try PreviousData(instance: instance).remove(version: DataDirectory.version(instance))
         // The leftovers of an upgrade are removed by their version, so another server's must not be there.
         for space in Tablespace.linked(from: instance.dataDirectory) {
@@ -72,23 +75,30 @@ struct UpgradeFiles {
         return record
     }
 
-    /// Removes the directory, and what the data that is not in use has elsewhere.
+    /// Removes the directory, and what the data that is not in use has elsewhere. A directory without a
+    /// record is not the agent's, and stays.
     func discard() throws {
-        if let stage = try record()?.stage {
-            guard !stage.step.barsOldData else {
-                throw PostgresError.refused("removing \(place.directory)", "pg_upgrade is not undone yet")
-            }
-            let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))
-            if version != String(stage.major) {
-                let directories = [newData, instance.dataDirectory, instance.previousDirectory]
-                for space in directories.flatMap(Tablespace.linked) { try space.remove(String(stage.major)) }
-            } else if let version, stage.step == .installed, previous.version != version {
-                try previous.remove(version: version)
-            }
-            // The record goes last, so that an agent which ends meanwhile finds the rest.
-            for directory in [newData, oldSettings, parcel] { try Files.removeTree(directory) }
+        guard let stage = try record()?.stage else { return }
+        guard !stage.step.barsOldData else {
+            throw PostgresError.refused("removing \(place.directory)", "pg_upgrade is not undone yet")
         }
+        try place.endProcesses()
+        let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))
+        if version != String(stage.major) {
+            let directories = [newData, instance.dataDirectory, instance.previousDirectory]
+            for space in directories.flatMap(Tablespace.linked) { try space.remove(String(stage.major)) }
+        } else if let version, stage.step == .installed, previous.version != version {
+            try previous.remove(version: version)
+        }
+        // The record goes last, so that an agent which ends meanwhile finds the rest.
+        for name in try otherNames() { try Files.removeTree("\(place.directory)/\(name)") }
         try place.remove()
+    }
+
+    /// What the directory holds besides the record and its temporary file.
+    private func otherNames() throws -> [String] {
+        guard Files.exists(place.directory) else { return [] }
+        return try Files.list(place.directory).filter { !$0.contains("stage") }
     }
 
     /// Flushes the file systems of the new data. That is quicker than a flush of each file.
