@@ -6,7 +6,7 @@ import Testing
 
 /// A major upgrade ends in the old cluster or the new one, whole (protocol: Major upgrade).
 @Suite struct MajorUpgradeTests {
-    private static let begin = UpgradeRequest.begin(major: 18, programs: nil, at: 0, dryRun: false)
+    private static let begin = UpgradeRequest.begin(major: 18, programs: nil, dryRun: false)
 
     private func whole(_ members: Int = 3) -> Herd {
         let herd = Herd(members, lease: .seconds(2)) { $0.synchronousMode = .quorum }

@@ -452,7 +452,7 @@ extension Stage {
         case "upgrade":
             let major: Int = try command.number("to")
             return .upgrade(
-                request: .begin(major: major, programs: nil, at: 0, dryRun: command.has("dry-run")))
+                request: .begin(major: major, programs: nil, dryRun: command.has("dry-run")))
         case "upgrade-finish": return .upgrade(request: .finish(dryRun: command.has("dry-run")))
         case "upgrade-rollback": return .upgrade(request: .rollBack(dryRun: command.has("dry-run")))
         case "call-off": return .callOff

@@ -29,7 +29,7 @@ import Testing
 /// - `ask remove c`, `ask promote-voter c`, `ask demote-voter c`, `ask reinit c`, `ask restart c`,
 ///   `ask pause [for=2s]`, `ask resume`, `ask release`, `ask force-failover [to=b] [dry-run]`,
 ///   `ask force-quorum [region=west] [without=b,c] [dry-run]`
-/// - `ask upgrade to=18`, `ask upgrade-finish`, `ask upgrade-rollback`; `upgrade=PHASE` in `start` and `hear`;
+/// - `ask upgrade to=18`, `ask upgrade-finish`, `ask upgrade-rollback`; `upgrade=PHASE` in `start` or `hear`;
 ///   `peer b answers system=7 [relinked=ID]`; `done upgrade` ends an order beside a running Postgres
 /// - `life b [nonce=7] began=40 reached=50` on all that b says from now on; `rolled-back b reached=100 [led]`
 /// - `reload [setting=…]` with settings as in `start`; `sample [failing]` for the health checks,

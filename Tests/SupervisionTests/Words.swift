@@ -130,7 +130,7 @@ struct Words {
         document.upgrade =
             try known.upgrade
             ?? MajorUpgrade(
-                id: "u", from: 15, to: 18, began: 0, member: primary.member, term: primary.epoch,
+                id: "u", from: 15, to: 18, member: primary.member, term: primary.epoch,
                 awaited: others, reserve: others.last, stoppedAt: position("2:0/700"), newSystem: 8,
                 systems: [7, 8])
         if !phase.isUndecided, phase != .abandoned, document.upgrade?.former == nil {

@@ -14,7 +14,7 @@ extension Faults {
             let document = world.newestCommitted?.document
         else { return }
         var request = UpgradeRequest.begin(
-            major: (document.upgrade?.to ?? 15) + 1, programs: nil, at: 0, dryRun: false)
+            major: (document.upgrade?.to ?? 15) + 1, programs: nil, dryRun: false)
         if document.upgrade?.phase == .switched {
             request = random.chance(0.5) ? .finish(dryRun: false) : .rollBack(dryRun: false)
         }

@@ -11,7 +11,7 @@ struct UpgradeBench {
     func measure() throws {
         let new = try PostgresInstallation.installed(try PostgresInstallation.chosen().major + 3)
         say(
-            "\nSeconds without writes in an upgrade to \(new.major), with \(Self.tables) tables; \(runs) runs:"
+            "\nSeconds without writes, upgrade to \(new.major), with \(Self.tables) tables; \(runs) runs:"
         )
         var table = Table(["rows a table", "writes away", "pg_upgrade alone", "difference", "ratio"])
         for rows in [200, 2000] {
@@ -19,7 +19,8 @@ struct UpgradeBench {
             let columns = [results.map(\.away), results.map(\.alone), results.map { $0.away - $0.alone }]
             let medians = columns.map { $0.sorted()[runs / 2] }
             let cells = zip(medians, columns).map { median, all in
-                "\(median.rounded(toPlaces: 1)) [\(all.map { $0.rounded(toPlaces: 1) }.joined(separator: ", "))]"
+                let texts = all.map { $0.rounded(toPlaces: 1) }
+                return "\(median.rounded(toPlaces: 1)) [\(texts.joined(separator: ", "))]"
             }
             table.add([String(rows)] + cells + [(medians[0] / medians[1]).rounded(toPlaces: 2)])
         }

@@ -52,7 +52,7 @@ enum DataDirectory {
             throw PostgresError.refused(
                 directory,
                 "it was made by Postgres \(version), but \(bin) has Postgres \(binaries): set "
-                    + "postgres_bin_directory to version \(version)'s; `matriarch upgrade` changes the version"
+                    + "postgres_bin_directory to version \(version)'s; `matriarch upgrade` changes versions"
             )
         }
     }

@@ -1,8 +1,8 @@
 internal import Glibc
 internal import Platform
 
-/// The data that a clone or a major upgrade replaced. It is kept in `<data_directory>.previous` until the clone is valid; its
-/// WAL and its tablespaces stay on their disks.
+/// The data that a clone or a major upgrade replaced. It is kept in `<data_directory>.previous` until the
+/// new data is valid; its WAL and its tablespaces stay on their disks.
 struct PreviousData {
     let instance: PostgresInstance
 

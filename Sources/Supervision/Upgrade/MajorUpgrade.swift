@@ -50,8 +50,6 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
     public var to: Int
     /// The directory of the new programs, if the operator named one.
     public var programs: String?
-    /// In seconds since 1970, by the clock of the agent that was asked.
-    public var began: Int64
     /// The primary that runs pg_upgrade, and its term. In any other term an undecided upgrade is abandoned.
     public var member: MemberID
     public var term: Term
@@ -78,7 +76,6 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
         case from = "from"
         case to = "to"
         case programs = "programs"
-        case began = "began"
         case member = "member"
         case term = "term"
         case phase = "phase"

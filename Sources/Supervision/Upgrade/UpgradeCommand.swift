@@ -2,8 +2,7 @@ import Consensus
 
 /// What an operator asks about a major upgrade.
 public enum UpgradeRequest: Hashable, Codable, Sendable {
-    /// - Parameter at: the time of the request, in seconds since 1970.
-    case begin(major: Int, programs: String?, at: Int64, dryRun: Bool)
+    case begin(major: Int, programs: String?, dryRun: Bool)
     case finish(dryRun: Bool)
     case rollBack(dryRun: Bool)
 
@@ -16,7 +15,6 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
     private enum BeginCodingKeys: String, CodingKey {
         case major = "major"
         case programs = "programs"
-        case at = "at"
         case dryRun = "dryRun"
     }
 
@@ -32,16 +30,16 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
 extension Node {
     mutating func judgeUpgrade(_ request: UpgradeRequest, _ document: ClusterDocument) -> CommandAnswer {
         switch request {
-        case .begin(let major, let programs, let time, let dryRun):
+        case .begin(let major, let programs, let dryRun):
             let programs = PostgresPrograms(major: major, directory: programs)
-            return judgeBeginning(with: programs, at: time, dryRun: dryRun, document)
+            return judgeBeginning(with: programs, dryRun: dryRun, document)
         case .finish(let dryRun): return judgeFinish(dryRun: dryRun, document)
         case .rollBack(let dryRun): return judgeRollback(dryRun: dryRun, document)
         }
     }
 
     private mutating func judgeBeginning(
-        with programs: PostgresPrograms, at time: Int64, dryRun: Bool, _ document: ClusterDocument
+        with programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
     ) -> CommandAnswer {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if let reason = document.unfinishedUpgrade { return .refused(reason) }
@@ -56,7 +54,7 @@ extension Node {
         let (version, known) = (raft.hard.acceptedVersion, document.upgrade?.systems ?? [])
         let upgrade = MajorUpgrade(
             id: "\(raft.term)-\(version.index)", from: present, to: programs.major,
-            programs: programs.directory, began: time, member: me, term: raft.term,
+            programs: programs.directory, member: me, term: raft.term,
             awaited: awaited.map(\.id),
             reserve: reserve(among: awaited, document),
             systems: known.contains(system) ? known : known + [system])

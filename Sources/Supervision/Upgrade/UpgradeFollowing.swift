@@ -77,6 +77,12 @@ extension Rule {
 }
 
 extension Node {
+    func upgradeOrder(_ step: UpgradePlan.Step) -> Action {
+        guard let upgrade = view.upgrade else { return .wait(nil) }
+        let programs = PostgresPrograms(major: upgrade.to, directory: upgrade.programs)
+        return .order(.upgrade(UpgradePlan(step, id: upgrade.id, programs: programs)))
+    }
+
     /// An order about the local files, whichever upgrade they are of.
     fileprivate func orderForStage(_ step: UpgradePlan.Step) -> Action {
         guard let stage = postgres.report?.upgrade else { return .wait(nil) }

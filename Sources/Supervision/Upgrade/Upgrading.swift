@@ -100,12 +100,6 @@ extension Node {
             id: upgrade.id, isRelinked: upgradeStage?.step == .relinked, failure: upgrading.failure?.bounded)
     }
 
-    func upgradeOrder(_ step: UpgradePlan.Step) -> Action {
-        guard let upgrade = view.upgrade else { return .wait(nil) }
-        let programs = PostgresPrograms(major: upgrade.to, directory: upgrade.programs)
-        return .order(.upgrade(UpgradePlan(step, id: upgrade.id, programs: programs)))
-    }
-
     /// The system identifier to which the positions in this member's messages belong; nil in a cluster that
     /// has had one only.
     var systemToTell: UInt64? { view.upgrade == nil ? nil : document?.systemIdentifier }

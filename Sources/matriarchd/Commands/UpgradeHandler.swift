@@ -71,9 +71,9 @@ final class UpgradeHandler {
         }
         guard call.arguments["dry-run"] != nil else {
             // The command line asks for the plan, and then again with `yes`.
-            let (now, isPlan) = (WallClock.now().seconds, call.arguments["yes"] == nil)
+            let isPlan = call.arguments["yes"] == nil
             return call.submit(
-                .upgrade(request: .begin(major: major, programs: programs, at: now, dryRun: isPlan)))
+                .upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
         if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
         guard let document = node.document, let primary = node.openPrimary else {

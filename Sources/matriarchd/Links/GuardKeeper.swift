@@ -77,7 +77,7 @@ final class GuardKeeper {
         }
     }
 
-    /// Like `refresh`, but first replaces the guard, which runs no Postgres, if it would start another program.
+    /// Like `refresh`, but first replaces the idle guard if it would start another program.
     func use(postgres: String, then: @escaping () -> Void) {
         guard postgres != program.postgres else { return refresh(then) }
         (program.postgres, isRenewed, afterWelcome, known) = (postgres, false, then, nil)
