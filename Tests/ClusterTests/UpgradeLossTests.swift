@@ -42,7 +42,7 @@ extension RealPostgres {
             let command = try BackgroundCommand(NewPostgres.upgrade, on: herd.others(than: node)[0])
             try meet({ moment(node) }, command)
             try suffer(loss, at: node, in: herd)
-            _ = try command.outcome(in: herd)
+            try herd.until("the command ends", within: .seconds(240)) { command.hasEnded }
             let rests = Condition("the upgrade rests") {
                 $0.writable && ["abandoned", "switched"].contains($0.upgrade?.phase)
             }
@@ -104,7 +104,7 @@ extension RealPostgres {
                 let command = try BackgroundCommand(["upgrade", word, "--yes"], on: reserve)
                 try meet({ (try? reserve.view())?.upgrade?.phase ?? "switched" != "switched" }, command)
                 try suffer(.allMachines, at: reserve, in: herd)
-                _ = try command.outcome(in: herd)
+                try herd.until("the command ends", within: .seconds(240)) { command.hasEnded }
                 try herd.expectSound(on: word == "finish" ? NewPostgres.major : ChosenPostgres.major)
                 let lost = try trial.writer.lost(readingFrom: try herd.primary().entrance)
                 #expect(lost.allSatisfy { word == "rollback" && $0.at > before })
