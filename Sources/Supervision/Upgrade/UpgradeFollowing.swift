@@ -62,7 +62,8 @@ extension Rule {
     static let keepReserve = Rule(
         name: "keep-reserve",
         why: "One standby keeps the old data, stopped, for `matriarch upgrade rollback`.",
-        applies: { $0.isReserve && !$0.isLeader }, action: { .wait($0.upgradeObjection) })
+        applies: { $0.isReserve && !$0.isLeader },
+        action: { .wait($0.upgradeObjection ?? $0.postgres.report?.unusable ?? "its data can't be read") })
 
     static let cloneOtherSystem = Rule(
         name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",

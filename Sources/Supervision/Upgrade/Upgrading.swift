@@ -66,12 +66,13 @@ extension Node {
             && store.data.state != .cloning
     }
 
-    /// This member keeps the old data for a rollback.
+    /// This member keeps the old data for a rollback. Data that can't be read for a moment is kept too.
     var isReserve: Bool {
         guard let upgrade = view.upgrade, upgrade.phase.keepsReserve, upgrade.reserve == me else {
             return false
         }
-        return store.data.state == .valid && postgres.report?.systemIdentifier == upgrade.former?.system
+        let mine = postgres.report?.systemIdentifier
+        return store.data.state == .valid && (mine == nil || mine == upgrade.former?.system)
     }
 
     /// The cluster's data lies ready beside the local data, or is being moved into its place.
