@@ -73,7 +73,7 @@ public struct UpgradeCheck: Sendable {
         throws
     {
         let programs = try newPrograms(of: major, in: directory)
-        let source = try UpgradeSource(of: instance)
+        let source = try readSource()
         if rehearses { report.findings += source.objections }
         try removeLeftovers()
         try checkRoom(for: source)
@@ -82,6 +82,17 @@ public struct UpgradeCheck: Sendable {
         report.findings += try new.running { try lacks(of: $0, for: source, major) }
         guard rehearses, report.obstacles.isEmpty else { return }
         try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)
+    }
+
+    /// Tries for a while, because a standby restarts by itself to load slot copies or to raise settings.
+    private func readSource() throws -> UpgradeSource {
+        let deadline = Deadline.after(.seconds(15))
+        while true {
+            do { return try UpgradeSource(of: instance) } catch {
+                if Deadline.isPast(deadline) { throw error }
+            }
+            Deadline.pause(.milliseconds(500))
+        }
     }
 
     private func newPrograms(of major: Int, in directory: String?) throws -> String {
