@@ -112,10 +112,15 @@ struct ProgramTests {
         let (client, server) = try proxy.session(backend)
         _ = try server.sendUntilBlocked([UInt8](repeating: 1, count: 64 << 20), quiet: 300)
         server.close()
-        let before = try proxy.processorTicks()
-        let end = BootClock.now() + 1_000_000_000
-        waitUntil("a second is over") { BootClock.now() > end }
-        #expect(try proxy.processorTicks() - before < 20, "the relay spins: ticks are 10 ms")
+        // On a busy machine the relay is still filling the client's buffers when the writer is held back.
+        let ticks = try waitFor("a second in which no byte is relayed") { () -> Int? in
+            let (bytes, before) = (try proxy.state().bytesToClient, try proxy.processorTicks())
+            let end = BootClock.now() + 1_000_000_000
+            waitUntil("a second is over") { BootClock.now() > end }
+            let ticks = try proxy.processorTicks() - before
+            return try proxy.state().bytesToClient == bytes ? ticks : nil
+        }
+        #expect(ticks < 20, "the relay spins: ticks are 10 ms")
         client.close()
         try waitUntil("the session is gone") { try proxy.state().sessions == 0 }
     }

@@ -57,7 +57,7 @@ struct Pipe: Equatable, Sendable {
             }
             switch try? Sockets.write(sink, bytes) {
             case .bytes(length): return .goOn
-            case .bytes(let some): pending = Array(bytes[some...])
+            case .bytes(let some): pending = Array(UnsafeRawBufferPointer(rebasing: bytes[some...]))
             case .wouldBlock: pending = Array(bytes)
             case .closed, nil: return .broken
             }
