@@ -49,6 +49,16 @@ struct HoldingTests {
         #expect(try proxy.state().held == 0)
     }
 
+    @Test func anUpgradeHoldsBeyondTheHoldTimeUntilTheAgentIsGone() throws {
+        let proxy = try RunningProxy(holdSeconds: 0.1)
+        try proxy.directive(Message.directive(.hold(reason: ProxyDirective.patientReason)).text)
+        let client = try proxy.connect()
+        try client.send(Packet.startup())
+        #expect(client.isQuiet(milliseconds: 700))
+        proxy.loseAgent()
+        #expect(Packet.error(try client.receiveToEnd())["C"] == "57P03")
+    }
+
     @Test func aClientThatAsksForEncryptionIsToldAfterTheRefusal() throws {
         let proxy = try RunningProxy(holdSeconds: 0.2)
         let client = try proxy.connect()

@@ -55,6 +55,7 @@ final class RunningProxy {
     func connectToRead() throws -> Wire { try Wire.connect(port: readPort) }
 
     func say(_ text: String) throws { try orders.send(Array(text.utf8)) }
+    func loseAgent() { orders.close() }
     func hear() throws -> String { try unheard.isEmpty ? orders.receiveText() : unheard.removeFirst() }
 
     private func isQuiet(milliseconds: Int32) -> Bool {

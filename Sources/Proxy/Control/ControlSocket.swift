@@ -5,6 +5,8 @@ protocol ControlSocketDelegate: AnyObject {
     /// A new directive takes effect.
     func take(_ directive: ProxyDirective, for purpose: ProxyPurpose)
     func take(_ settings: HopSettings?)
+    /// An agent has begun to give orders, or the one that gave them has gone.
+    func take(hasAgent: Bool)
     func state(of directive: ProxyDirective) -> ProxyState
     func listClients(_ done: @escaping ([ProxiedClient]) -> Void)
 }
@@ -52,6 +54,7 @@ final class ControlSocket {
             if let agent = upgradeState?.agent {
                 try admit(agent)
                 self.agent = agent
+                delegate.take(hasAgent: true)
             }
         } catch {
             close(listener)
@@ -119,7 +122,9 @@ final class ControlSocket {
         close(fd)
         connections.remove(fd)
         listings[fd] = nil
-        if agent == fd { agent = nil }
+        guard agent == fd else { return }
+        agent = nil
+        delegate.take(hasAgent: false)
     }
 
     private func receive(from fd: Int32) {
@@ -173,6 +178,7 @@ final class ControlSocket {
         }
         if let agent, agent != fd { drop(agent) }
         agent = fd
+        delegate.take(hasAgent: true)
         if book.directive != before { delegate.take(book.directive, for: .writes) }
         send(.welcome, to: fd)
         Log.notice("an agent controls the proxy", [("session", "\(session)"), ("cluster", cluster)])

@@ -76,6 +76,8 @@ final class Counters: Sendable {
     let held = Atomic<Int>(0)
     let accepted = Atomic<UInt64>(0)
     let cut = Atomic<UInt64>(0)
+    /// When an agent was last connected; the largest value while one is.
+    let agentSeenAt = Atomic<Int64>(0)
     let refused = Mutex<[RefusalKind: UInt64]>([:])
 }
 

@@ -299,6 +299,10 @@ extension ProxyServer: ControlSocketDelegate {
         for (worker, _) in listenerGroups[.port(.reads)]?.workers ?? [] { worker.notePrimary(directive) }
     }
 
+    func take(hasAgent: Bool) {
+        counters.agentSeenAt.store(hasAgent ? .max : BootClock.now(), ordering: .relaxed)
+    }
+
     func take(_ settings: HopSettings?) {
         for worker in workers { worker.take(settings) }
     }

@@ -311,12 +311,14 @@ final class Session {
         setTimer(holdUntil) { $0.giveUpHolding() }
     }
 
+    /// A hold for an upgrade goes on while there is an agent to end it, or one may be restarting.
     private func giveUpHolding() {
-        let reason = worker.holdReason
-        guard reason == ProxyDirective.patientReason, worker.options.holdTime > 0 else {
+        let (reason, time) = (worker.holdReason, worker.options.holdTime)
+        let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
+        guard reason == ProxyDirective.patientReason, time > 0, hasAgent else {
             return refuse(.nowhere(worker.purpose, reason))
         }
-        holdUntil = BootClock.now() + worker.options.holdTime
+        holdUntil = BootClock.now() + time
         setTimer(holdUntil) { $0.giveUpHolding() }
     }
 
