@@ -33,6 +33,7 @@ public enum CommandID: String, CaseIterable, Sendable {
     case backupVerify = "backup verify"
     case restore = "restore"
     case upgrade = "upgrade"
+    case upgradeCancel = "upgrade cancel"
     case upgradeFinish = "upgrade finish"
     case upgradeRollback = "upgrade rollback"
     case secretCreate = "secret create"

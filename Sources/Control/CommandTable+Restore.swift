@@ -18,6 +18,9 @@ extension CommandTable {
                 CommandFlag("to-time", "TIME", help: "restore what was committed up to this time"),
                 CommandFlag("to-lsn", "LSN", help: "restore what was written before this WAL position"),
                 CommandFlag("latest", help: "restore all that there is"),
+                CommandFlag(
+                    "major", "N",
+                    help: "use the backups of PostgreSQL N, from before an upgrade or its rollback"),
                 CommandFlag("directory", "DIR", help: "a new or empty directory for the copy"),
                 CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),

@@ -12,7 +12,7 @@ extension CommandTable {
 
                 One standby keeps the old data until `matriarch upgrade finish`, if the cluster has two that
                 could take over. The command asks before it holds clients. Ending it after that does not
-                end the upgrade.
+                end the upgrade; `matriarch upgrade cancel` does.
                 """,
             flags: [
                 CommandFlag("to", "MAJOR", help: "the new major version, such as 18"),
@@ -23,6 +23,13 @@ extension CommandTable {
                 CommandFlag("yes", help: "do not ask"),
             ],
             isReadOnly: false, place: .agent, exits: upgradeExits),
+        CommandEntry(
+            id: .upgradeCancel, aliases: [], summary: "Abandon a major upgrade that is under way.",
+            details: """
+                Ends pg_upgrade, and returns when the old version takes writes again. No write is lost. Once
+                the new version is the cluster's, the command is refused.
+                """,
+            flags: [], isReadOnly: false, place: .leader, exits: upgradeExits),
         CommandEntry(
             id: .upgradeFinish, aliases: [], summary: "End a major upgrade, and give up the way back.",
             details: """

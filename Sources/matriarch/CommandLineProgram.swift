@@ -116,6 +116,7 @@ enum CommandLineProgram {
         case .backupVerify: VerifyCommand(conversation: conversation, configuration: configuration).run()
         case .restore: RestoreCommand(conversation: conversation, configuration: configuration).run()
         case .upgrade: UpgradeCommand(conversation: conversation).run()
+        case .upgradeCancel: UpgradeCommand(conversation: conversation).cancel()
         case .upgradeFinish: UpgradeCommand(conversation: conversation).finish()
         case .upgradeRollback: UpgradeCommand(conversation: conversation).rollBack()
         case .secretCreate: SecretCommand(invocation: invocation, configuration: configuration).run()

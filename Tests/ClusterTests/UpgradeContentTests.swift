@@ -91,29 +91,90 @@ extension RealPostgres {
             #expect(try old.shell("stat -c %a \(node.dataDirectory)/base/1/1259") == "640\n")
         }
 
-        @Test("A failure of pg_upgrade that the rehearsal can't see ends with the old version")
-        func failure() throws {
-            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, trial in
-                let primary = try herd.primary()
-                let foreign = primary.dataDirectory + ".upgrade"
-                try herd.machine.makeDirectory(foreign)
-                try herd.machine.write("15", to: foreign + "/PG_VERSION")
-                let refused = try primary.command(NewPostgres.upgrade, within: .seconds(240))
-                #expect(
-                    refused.status == 1 && refused.error.contains("move that directory away"), "\(refused)")
-                try Files.removeDurably(foreign + "/PG_VERSION")
-
-                let command = try BackgroundCommand(NewPostgres.upgrade, on: primary)
-                try herd.until("it is prepared", within: .seconds(240)) {
-                    try primary.view().upgrade?.phase == "preparing"
-                }
-                try Session(primary.database, within: .seconds(10)).run("create table late (handler regproc)")
-                let outcome = try command.outcome(in: herd)
-                #expect(outcome.status == 1 && outcome.error.contains("late.handler"), "\(outcome)")
-                try herd.expectSound(on: ChosenPostgres.major)
-                try trial.writesGoOn(through: herd.entrances)
-                try trial.expectNothingLost()
+        @Test("An adopted standby and one in another region link their own files")
+        func standbys() throws {
+            let herd = try Herd.forAdoption(joiners: 2)
+            defer { _ = try? herd.destroy() }
+            var olds = (herd.nodes + herd.spares).map { OldPostgres(on: $0) }
+            for index in olds.indices { olds[index].superuser = "dba" }
+            try olds[2].node.configure(["region": "far"])
+            try olds[0].create()
+            try olds[0].start()
+            try olds[0].sql("create table treasure as select generate_series(1, 42) n")
+            let file = try olds[0].sql("select pg_relation_filepath('treasure')")
+            for old in olds.dropFirst() {
+                try old.clone(olds[0])
+                try old.start()
             }
+            for count in 1...olds.count {
+                try olds[count - 1].handOver()
+                try herd.untilWhole(Array(olds.prefix(count)))
+            }
+            func inodes() throws -> [String] {
+                try olds.map { try $0.shell("stat -c %i \($0.node.dataDirectory)/\(file)") }
+            }
+            let before = try inodes()
+            #expect(try olds[0].node.upgrade().contains("\(olds[2].node.name) is not waited for"))
+            try herd.until("all have the new version", within: Arena.patience) {
+                olds.allSatisfy { $0.node.dataVersion == NewPostgres.major }
+            }
+            try herd.untilWhole(olds)
+            #expect(try inodes() == before)
+            for old in olds {
+                let server = "-h \(old.node.address) -p 5433"
+                #expect(try old.shell("psql -XAt \(server) -c 'select count(*) from treasure'") == "42\n")
+            }
+        }
+
+        @Test(
+            "A logical slot is kept once its consumer has caught up, and goes on after a switchover",
+            .enabled(if: ChosenPostgres.major >= 17, "pg_upgrade keeps logical slots from 17 on"))
+        func logicalSlot() throws {
+            let herd = try Arena.makeHerd()
+            defer { _ = try? herd.destroy() }
+            try herd.start()
+            try herd.until(.counted(2), within: Arena.patience)
+            try herd.primary().order("config", "set", "wal_level=logical")
+            try herd.until("all wait for a restart") {
+                try herd.primary().view().members.allSatisfy(\.pendingRestart)
+            }
+            try herd.primary().order("restart", "--rolling", within: .seconds(180))
+            try herd.until(.counted(2), within: Arena.patience)
+            func run(_ text: String) throws -> String? { try herd.primary().value(text) }
+            _ = try run("create table notes (n int)")
+            _ = try run("select pg_create_logical_replication_slot('app', 'test_decoding')")
+            _ = try run("insert into notes values (1)")
+            let refused = try herd.primary().command(NewPostgres.upgrade, within: .seconds(300))
+            #expect(refused.output.contains("have no consumer: app"), "\(refused)")
+            #expect(refused.status == 1 && refused.error.contains("\"app\" has not consumed"), "\(refused)")
+            try herd.until(.counted(2), within: Arena.patience)
+
+            let consumer = try stream("app", from: try herd.primary(), into: herd.directory + "/changes")
+            try herd.until("the consumer streams") {
+                try run("select active from pg_replication_slots where slot_name = 'app'") == "t"
+            }
+            try herd.primary().upgrade()
+            consumer.join()
+            #expect(try Files.readText(herd.directory + "/changes").contains("n[integer]:1"))
+            try herd.primary().order("upgrade", "finish")
+            _ = try run("insert into notes values (2)")
+            try herd.expectSound(on: NewPostgres.major)
+            try herd.until("a switchover keeps the slot", within: Arena.patience) {
+                try herd.primary().command("switchover").status == 0
+            }
+            let changes = "select string_agg(data, ',') from pg_logical_slot_get_changes('app', null, null) "
+            #expect(
+                try run(changes + "where data like '%notes%'") == "table public.notes: INSERT: n[integer]:2")
+        }
+
+        /// The thread ends when the server stops.
+        private func stream(_ slot: String, from node: HerdNode, into file: String) throws -> Thread {
+            let door = node.database
+            let server = "host=\(door.address) port=\(door.port) user=\(door.user) dbname=\(door.database)"
+            let words =
+                ["env", "PGPASSWORD=\(door.password)", node.postgresBin + "/pg_recvlogical"]
+                + ["-d", server, "-S", slot, "--start", "--no-loop", "-f", file]
+            return try Thread.start(name: "consumer") { _ = try? Tool.attempt(words, within: .seconds(300)) }
         }
     }
 }

@@ -3,9 +3,9 @@ import Platform
 import TestSupport
 import Testing
 
-/// A major upgrade by three versions: from 15 to 18, or from 14 to 17.
+/// A major upgrade from 15 to 18, from 14 to 17, or from 17 to 18.
 enum NewPostgres {
-    static let major = ChosenPostgres.major + 3
+    static let major = min(ChosenPostgres.major + 3, 18)
 
     static var bin: String { get throws { try PostgresInstallation.installed(major).bin } }
     static var upgrade: [String] {

@@ -328,6 +328,28 @@ struct InstallationTests {
         try herd.waitUntilWhole()
     }
 
+    @Test("Who types the page on a major upgrade gets the new version, inside the units' sandbox")
+    func majorUpgrade() throws {
+        let herd = try herd()
+        let programs = Files.directory(of: try PostgresInstallation.installed(18).bin)
+        for machine in herd.machines {
+            try machine.take(directory: programs)
+            try machine.type("test -e /usr/lib/postgresql/18 || ln -s \(programs) /usr/lib/postgresql/18")
+        }
+        let standby = try herd.standby()
+        for block in try Manual.blocks("upgrade", "PostgreSQL, a major version") {
+            try standby.type("exec < <(yes yes)\n\(block)", within: .seconds(400))
+        }
+        try herd.waitUntilWhole()
+        try standby.type("systemctl restart matriarchd")
+        try herd.waitUntilWhole()
+        for machine in herd.machines {
+            #expect(try machine.type("cat /var/lib/matriarch/postgres/PG_VERSION") == "18\n")
+            #expect(try machine.attempt("systemctl --failed --no-legend 'matriarch*'").output == "")
+        }
+        #expect(try ask(herd.primary(), "select number from treasure") == "42\n")
+    }
+
     @Test("A node that is removed stops its Postgres and keeps its data until somebody says otherwise")
     func removal() throws {
         let herd = try herd()

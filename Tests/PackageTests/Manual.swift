@@ -24,7 +24,7 @@ enum Manual {
         "security": ["Who may log in", "TLS", "Rotate the secret and the passwords"],
         // In Tests/PeersTests/CertificateTests.swift.
         "certificates": ["Certificates instead of a secret", "Revoke a certificate"],
-        "upgrade": ["Matriarch", "PostgreSQL, a minor version"],
+        "upgrade": ["Matriarch", "PostgreSQL, a minor version", "PostgreSQL, a major version"],
     ]
 
     static let docker = SourceTree.root + "/packaging/docker"

@@ -107,6 +107,12 @@ final class SystemdMachine {
         try Data(contentsOf: URL(filePath: path)).write(to: URL(filePath: inside))
     }
 
+    /// Copies a directory of ours to the same path there.
+    func take(directory: String) throws {
+        let root = "/proc/\(try SystemdMachine.firstProcess(below: process))/root"
+        try Tool.run(["cp", "-a", "--parents", directory, root], within: .seconds(300))
+    }
+
     /// A property of a unit, such as `MainPID`.
     func property(_ name: String, of unit: String) throws -> String {
         try type("systemctl show --property=\(name) --value \(unit)").filter { $0 != "\n" }

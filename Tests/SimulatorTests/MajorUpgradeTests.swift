@@ -136,6 +136,19 @@ import Testing
         }
     }
 
+    @Test(arguments: [MajorUpgrade.Phase.preparing, .converting, .relinking])
+    func aCancelledUpgradeEndsInTheOldCluster(_ phase: MajorUpgrade.Phase) throws {
+        let herd = whole()
+        let (clones, primary) = (herd.clones, try #require(herd.primary))
+        try ask(Self.begin, herd, until: phase)
+        herd.run(for: .milliseconds(20))
+        herd.ask(.upgrade(request: .cancel), of: primary)
+        try untilWritten(herd)
+        #expect(herd.document?.upgrade?.failure == "an operator cancelled it")
+        expectEnd(herd, on: 15)
+        #expect(herd.lostWrites == 0 && herd.clones == clones)
+    }
+
     @Test(arguments: Loss.allCases, [MajorUpgrade.Phase.finished, .rollingBack, .rolledBack])
     func soDoesALossWhileItIsFinishedOrRolledBack(_ loss: Loss, _ phase: MajorUpgrade.Phase) throws {
         let herd = whole()

@@ -453,6 +453,7 @@ extension Stage {
             let major: Int = try command.number("to")
             return .upgrade(
                 request: .begin(major: major, programs: nil, dryRun: command.has("dry-run")))
+        case "upgrade-cancel": return .upgrade(request: .cancel)
         case "upgrade-finish": return .upgrade(request: .finish(dryRun: command.has("dry-run")))
         case "upgrade-rollback": return .upgrade(request: .rollBack(dryRun: command.has("dry-run")))
         case "call-off": return .callOff

@@ -8,7 +8,8 @@ extension Faults {
         .stop,
     ]
 
-    /// Begins an upgrade, or ends the one that is switched. Mostly something is lost on the way.
+    /// Begins an upgrade, or ends the one that is switched. Mostly something is lost on the way, and
+    /// sometimes the operator cancels.
     func upgrade() {
         guard let asked = world.machines.randomElement(using: &random), asked.agent.process.isAlive,
             let document = world.newestCommitted?.document
@@ -19,6 +20,11 @@ extension Faults {
             request = random.chance(0.5) ? .finish(dryRun: false) : .rollBack(dryRun: false)
         }
         world.ask(.upgrade(request: request), of: asked)
+        if random.chance(0.15) {
+            later(random.duration(upTo: .seconds(4))) { [self] in
+                if asked.agent.process.isAlive { world.ask(.upgrade(request: .cancel), of: asked) }
+            }
+        }
         guard random.chance(0.6), let loss = Self.losses.randomElement(using: &random) else { return }
         later(random.duration(upTo: random.chance(0.3) ? .milliseconds(300) : .seconds(4))) { [self] in
             if world.troubles { bring(loss) }

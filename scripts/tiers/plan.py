@@ -83,9 +83,10 @@ BACKUPS = (
 )
 MOVING = ("MovingTests/",)
 UPGRADE = (
-    "^ClusterTests.*/Upgrade(Loss|Content|Check)Tests/",
+    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check)Tests/",
     "^ClusterTests.*/MajorUpgradeTests/",
 )
+UPGRADE_OF_SLOTS = ("/UpgradeContentTests/logicalSlot",)
 FAILOVER_SLOTS = ("/FailoverSlotTests/",)
 EACH_MISCHIEF = ("/MischiefTests/alone",)
 CROWD = ("/CrowdTests/",)
@@ -257,7 +258,7 @@ def whole_major(major: int) -> list[Stage]:
 
 
 LONG = {
-    "package": [package],
+    "package": [replace(package, after=(*package.after, "fetch 18"))],
     "clusters": [
         regions,
         slow_clusters,
@@ -275,6 +276,10 @@ LONG = {
     "upgrade": [
         Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 18")),
         on_major(14, Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 17"))),
+        on_major(
+            17,
+            Stage("upgrade", tests=UPGRADE_OF_SLOTS, after=(*ALL_BUILT, "fetch 18")),
+        ),
     ],
     "14": whole_major(14),
     "16": [on_major(16, story)],

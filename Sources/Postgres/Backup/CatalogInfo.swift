@@ -1,7 +1,7 @@
 internal import FoundationEssentials
 internal import Supervision
 
-/// What `pgbackrest info --output=json` says of a stanza's current database.
+/// What `pgbackrest info --output=json` says of one database of a stanza. Each major upgrade adds one.
 struct CatalogInfo {
     private struct Stanza: Decodable {
         struct Status: Decodable {
@@ -52,6 +52,17 @@ struct CatalogInfo {
         let db: [Database]
         let archive: [Archive]
         let backup: [Backup]
+
+        func database(ofMajor major: Int) throws(BackupError) -> Database {
+            let filled = db.filter { database in backup.contains { $0.database.id == database.id } }
+            if let found = filled.filter({ $0.version == String(major) }).max(by: { $0.id < $1.id }) {
+                return found
+            }
+            let others = Set(filled.map(\.version)).sorted().joined(separator: " and ")
+            throw BackupError(
+                "the repository has no backup of Postgres \(major)"
+                    + (others.isEmpty ? "" : ", but of \(others)"))
+        }
     }
 
     /// Oldest first.
@@ -68,19 +79,22 @@ struct CatalogInfo {
     let archive: String
     let lastSegment: String?
 
-    init(parsing json: String) throws(BackupError) {
+    /// - Parameter major: takes the newest database of this version that has backups, not the current one.
+    init(parsing json: String, major: Int? = nil) throws(BackupError) {
         let stanzas: [Stanza]
         do { stanzas = try JSONDecoder().decode([Stanza].self, from: Data(json.utf8)) } catch {
             throw BackupError("the output of pgbackrest info can't be read: \(error)")
         }
         // pgBackRest exits with 0 whatever it finds. Code 2 is a stanza without backups.
         guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code),
-            let database = stanza.db.max(by: { $0.id < $1.id })
+            let current = stanza.db.max(by: { $0.id < $1.id })
         else {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
             let words = said.split(whereSeparator: \.isWhitespace).joined(separator: " ")
             throw BackupError("the backup repository can't be read: pgBackRest: \(words)")
         }
+        var database = current
+        if let major { database = try stanza.database(ofMajor: major) }
         (systemIdentifier, version) = (database.systemIdentifier, database.version)
         let own = stanza.archive.first { $0.database.id == database.id }
         (archive, lastSegment) = (own?.id ?? "\(database.version)-\(database.id)", own?.max)

@@ -30,10 +30,11 @@ extension BackupCatalog {
     /// Reads a repository. It blocks.
     ///
     /// - Parameter cluster: nil to follow the newest timeline that has a history file in the archive.
+    /// - Parameter major: nil for the version that writes into the repository now.
     public static func read(
-        _ tool: PgBackRest, cluster: Cluster?, isWanted: @escaping () -> Bool = { true }
+        _ tool: PgBackRest, cluster: Cluster?, major: Int? = nil, isWanted: @escaping () -> Bool = { true }
     ) throws(BackupError) -> BackupCatalog {
-        try CatalogReading(tool: tool, isWanted: isWanted).catalog(for: cluster)
+        try CatalogReading(tool: tool, isWanted: isWanted).catalog(for: cluster, major: major)
     }
 
     /// Reads the policy's repository with a settings file of its own, so that it works on any member.
@@ -66,9 +67,9 @@ private struct CatalogReading {
     /// S3 takes a request for every 4 GB of WAL.
     private static let listingTime = Duration.seconds(1800)
 
-    func catalog(for cluster: BackupCatalog.Cluster?) throws(BackupError) -> BackupCatalog {
+    func catalog(for cluster: BackupCatalog.Cluster?, major: Int?) throws(BackupError) -> BackupCatalog {
         // Backups first: the WAL of each one that is listed has been archived by then.
-        let info = try CatalogInfo(parsing: try run("info", "--output=json"))
+        let info = try CatalogInfo(parsing: try run("info", "--output=json"), major: major)
         if let own = cluster?.systemIdentifier, own != info.systemIdentifier {
             throw BackupError(
                 "the backup repository belongs to another cluster: its system identifier is "

@@ -7,7 +7,7 @@ public import Supervision
 /// All options are in a file of mode 0600, so that no key or passphrase appears among the arguments. Nothing
 /// else has a say: pgBackRest skips /etc/pgbackrest when it is given a file, and it gets no `PGBACKREST_*`.
 public struct PgBackRest: Sendable {
-    let instance: PostgresInstance
+    public let instance: PostgresInstance
     public let stanza: String
     /// Holds the settings file and pgBackRest's locks.
     let directory: String

@@ -30,10 +30,19 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
     }
 
+    /// The same repository, for backups that are not part of the cluster's present history.
+    public var withoutCluster: RestoreSource {
+        var source = self
+        (source.mark, source.systemIdentifier, source.forks, source.timeline) = (nil, nil, [], nil)
+        return source
+    }
+
     /// Reads the repository, and checks that this node's Postgres can run on what it holds.
-    public func catalog(_ tool: PgBackRest, isWanted: @escaping () -> Bool) throws -> BackupCatalog {
+    public func catalog(_ tool: PgBackRest, major: Int? = nil, isWanted: @escaping () -> Bool) throws
+        -> BackupCatalog
+    {
         let cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
-        let catalog = try BackupCatalog.read(tool, cluster: cluster, isWanted: isWanted)
+        let catalog = try BackupCatalog.read(tool, cluster: cluster, major: major, isWanted: isWanted)
         let own = try DataDirectory.binaryVersion(tool.instance)
         guard own == catalog.version else {
             throw BackupError(

@@ -7,7 +7,7 @@ internal import Supervision
 /// Its first line is the directory. Its second is the setting's value at that time: once the operator changes
 /// the setting, the setting counts again.
 public struct ProgramsFile: Hashable, Sendable {
-    private let path: String
+    fileprivate let path: String
     /// Nil while the operator has not set `postgres_bin_directory`.
     private let setting: String?
 
@@ -22,6 +22,7 @@ public struct ProgramsFile: Hashable, Sendable {
     }
 
     func write(_ directory: String) throws(SystemError) {
+        try Files.makeDirectory(Files.directory(of: path))
         try Files.replaceDurably(path, Array("\(directory)\n\(setting ?? "")\n".utf8), mode: 0o644)
     }
 }
@@ -30,7 +31,10 @@ extension PostgresInstance {
     /// Finds another major version's programs: where the operator said, or else beside the present ones.
     ///
     /// - Parameter names: the programs that must be there.
-    func find(_ programs: PostgresPrograms, needing names: [String] = ["postgres"]) throws -> String {
+    func find(
+        _ programs: PostgresPrograms, needing names: [String] = ["postgres"],
+        remedy: String = "install it on this member, or name its programs with --bin-directory"
+    ) throws -> String {
         let major = programs.major
         let beside = binDirectory.replacing(#/\d+/bin\/*$/#, with: "\(major)/bin")
         let usual = [beside, "/usr/lib/postgresql/\(major)/bin", configuredBinDirectory]
@@ -46,10 +50,31 @@ extension PostgresInstance {
                 if found == String(major) { return directory }
                 problem = "\(directory) has PostgreSQL \(found)"
             }
-            let remedy = "install it on this member, or name its programs with --bin-directory"
             refusals.append(.refused("looking for PostgreSQL \(major)", "\(problem): \(remedy)"))
         }
         throw refusals[0]
+    }
+
+    /// The same instance with the programs of this major version.
+    public func withPrograms(ofMajor major: Int) throws -> PostgresInstance {
+        var other = self
+        other.binDirectory = try find(
+            PostgresPrograms(major: major),
+            remedy: "install it here, or set postgres_bin_directory to its programs")
+        return other
+    }
+
+    /// Has the agent take these programs, whatever an earlier upgrade on this machine has recorded.
+    public func keepPrograms(of other: PostgresInstance) throws {
+        if binDirectory != other.binDirectory { try programsFile?.write(other.binDirectory) }
+    }
+
+    /// For a node that is in no cluster: without data, an earlier cluster's upgrade says nothing about it.
+    public func forgetProgramsOfRemovedData() throws {
+        guard let path = programsFile?.path, Files.exists(path), DataDirectory.isAbsent(self),
+            !Files.exists(adoptedDirectory)
+        else { return }
+        try Files.removeDurably(path)
     }
 
     /// Gives a data directory that is absent or marked as torn another major version, and takes its programs.

@@ -32,8 +32,8 @@ struct Conversion {
         try files.advance(&record, to: .prepared)
     }
 
-    /// The old server runs without the member's own files: it trusts its private socket, waits for no
-    /// standby, and keeps the WAL that is not archived.
+    /// Of the member's own settings the old server reads only `postgresql.auto.conf`. It trusts its private
+    /// socket, waits for no standby, and keeps the WAL that is not archived.
     private func writeOldSettings(_ settings: [SettingLine]) throws {
         let directory = files.oldSettings
         try Files.makeDirectory(directory)

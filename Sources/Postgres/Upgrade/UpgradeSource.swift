@@ -105,7 +105,18 @@ struct UpgradeSource {
                 .alarm, "roles", "pg_upgrade must log in as the superuser that initdb made: \($0)",
                 remedy: "give that role LOGIN and SUPERUSER for the upgrade")
         }
-        if session.version.has(.upgradeKeepsLogicalReplication) { return prepared + closed + barred }
+        if session.version.has(.upgradeKeepsLogicalReplication) {
+            let idle = try found(
+                "select slot_name from pg_replication_slots where slot_type = 'logical' and not active"
+            ) {
+                Finding(
+                    .warning, "slots",
+                    "pg_upgrade fails if a logical slot has changes left at the stop, and these have no "
+                        + "consumer: \($0)",
+                    remedy: "connect their consumers, or drop them")
+            }
+            return prepared + closed + barred + idle
+        }
         let subscriptions = try found("select subname from pg_subscription") {
             Finding(
                 .warning, "subscriptions",

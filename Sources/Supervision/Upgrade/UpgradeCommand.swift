@@ -5,11 +5,13 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
     case begin(major: Int, programs: String?, dryRun: Bool)
     case finish(dryRun: Bool)
     case rollBack(dryRun: Bool)
+    case cancel
 
     private enum CodingKeys: String, CodingKey {
         case begin = "begin"
         case finish = "finish"
         case rollBack = "rollBack"
+        case cancel = "cancel"
     }
 
     private enum BeginCodingKeys: String, CodingKey {
@@ -35,6 +37,7 @@ extension Node {
             return judgeBeginning(with: programs, dryRun: dryRun, document)
         case .finish(let dryRun): return judgeFinish(dryRun: dryRun, document)
         case .rollBack(let dryRun): return judgeRollback(dryRun: dryRun, document)
+        case .cancel: return judgeCancel(document)
         }
     }
 
@@ -99,6 +102,14 @@ extension Node {
             + standbys + (upgrade.reserve == nil ? [wayBack] : [])
     }
 
+    private mutating func judgeCancel(_ document: ClusterDocument) -> CommandAnswer {
+        guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
+        guard upgrade.phase.isUndecided else { return .refused("nothing to cancel: \(upgrade.summary)") }
+        guard raft.canPropose else { return .tryAgain("another change of the cluster is under way") }
+        drive(.propose(document.advancingUpgrade(to: .abandoned) { $0.failure = "an operator cancelled it" }))
+        return CommandAnswer(verdict: .accepted, lines: [], target: upgrade.member)
+    }
+
     private mutating func judgeFinish(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         if upgrade.phase == .finished { return CommandAnswer(verdict: .accepted, lines: [upgrade.summary]) }
@@ -114,6 +125,10 @@ extension Node {
 
     private mutating func judgeRollback(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
+        if upgrade.phase.isUndecided {
+            return .refused(
+                "the upgrade is under way: `matriarch upgrade cancel` ends it, and loses no write")
+        }
         guard upgrade.phase == .switched else { return .refused("nothing to roll back: \(upgrade.summary)") }
         if let reserveObstacle { return .refused(reserveObstacle) }
         if isPaused { return .refused("the cluster is paused: run `matriarch resume` first") }
@@ -146,7 +161,9 @@ extension Node {
                 "\(reserve) keeps the data of PostgreSQL \(upgrade.from), stopped, and can't take over: "
                     + "\(limit); run `matriarch upgrade finish` or `matriarch upgrade rollback`")
         }
-        if upgrade.isInForce, !upgrade.isTended {
+        if !upgrade.isTended, let failure = upgrading.tendingFailure {
+            warnings.append("the last step of the change of version fails, and is tried again: \(failure)")
+        } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append("the planner's statistics are being gathered: queries may be slow until then")
         }
         return UpgradeStatus(upgrade, warnings: warnings)

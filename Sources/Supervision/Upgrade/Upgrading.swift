@@ -11,6 +11,8 @@ struct Upgrading: Sendable {
     private(set) var failure: String?
     /// This primary has brought statistics and the backup repository up to date.
     private(set) var hasTended = false
+    /// Why its last attempt at that failed.
+    private(set) var tendingFailure: String?
 
     init(_ upgrade: MajorUpgrade?, now: Instant) {
         known = upgrade.map { ($0.id, $0.phase) }
@@ -30,12 +32,14 @@ struct Upgrading: Sendable {
         guard plan.id == known?.id else { return }
         switch plan.step {
         case .prepare, .convert, .relink: failure = trouble
-        case .tend(let analyzes, _): hasTended = trouble == nil && analyzes == (known?.phase != .rolledBack)
+        case .tend(let analyzes, _):
+            hasTended = trouble == nil && analyzes == (known?.phase != .rolledBack)
+            tendingFailure = trouble?.bounded
         case .install, .undo, .tidy: break
         }
     }
 
-    mutating func systemChanged() { hasTended = false }
+    mutating func systemChanged() { (hasTended, tendingFailure) = (false, nil) }
 }
 
 /// What the rules ask about an upgrade and the local data.
@@ -75,9 +79,11 @@ extension Node {
         return store.data.state == .valid && (mine == nil || mine == upgrade.former?.system)
     }
 
-    /// The cluster's data lies ready beside the local data, or is being moved into its place.
+    /// The cluster's data lies ready beside the local data, or is being moved into its place. It is not whole
+    /// without the settings of a data directory that has been removed.
     var mustInstall: Bool {
         guard let stage = upgradeStage, stage.system == document?.systemIdentifier else { return false }
+        if stage.step == .relinked, postgres.state == .absent { return false }
         return stage.step != .installed && !isReserve && store.data.state != .cloning
     }
 

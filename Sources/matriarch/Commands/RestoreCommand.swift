@@ -76,9 +76,11 @@ struct RestoreCommand {
         let own = request.repository == nil ? try askAgent() : nil
         let process = try RestoreProcess(configuration)
         RestoreProcess.catchSignals()
+        let instance = try request.major.map(instance.withPrograms) ?? instance
         if let own {
+            let source = request.major == nil ? own : own.withoutCluster
             return try restore(
-                request, from: own, PgBackRest(instance, stanza: own.stanza), destination, process)
+                request, from: source, PgBackRest(instance, stanza: own.stanza), destination, process)
         }
         guard var repository = request.repository else { return }
         // In memory, and only for as long as the restore takes.
@@ -191,9 +193,9 @@ struct RestoreCommand {
             try destination.checkApart(from: instance, and: [source.location])
         }
         let catalog: BackupCatalog
-        do { catalog = try source.catalog(tool, isWanted: RestoreProcess.isWanted) } catch let error
-            as BackupError
-        {
+        do {
+            catalog = try source.catalog(tool, major: request.major, isWanted: RestoreProcess.isWanted)
+        } catch let error as BackupError {
             throw request.repository.map(error.explained) ?? error
         }
         let plan = try RestorePlan(to: request.target, from: source, in: catalog)
@@ -220,7 +222,7 @@ struct RestoreCommand {
                 receipt.lines = last.map { ["the last transaction that was restored is of \($0)"] } ?? []
                 receipt.lines +=
                     try request.copy.map { try start(restore, in: destination.path, port: $0.port) }
-                    ?? adopt(destination.path)
+                    ?? adopt(destination.path, by: tool.instance)
             }
         }
         if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: receipt) }
@@ -274,8 +276,9 @@ struct RestoreCommand {
         ]
     }
 
-    private func adopt(_ directory: String) throws -> [String] {
-        try CopyAdoption(of: directory, by: instance).run() + [
+    private func adopt(_ directory: String, by restoring: PostgresInstance) throws -> [String] {
+        try instance.keepPrograms(of: restoring)
+        return try CopyAdoption(of: directory, by: instance).run() + [
             "now start matriarchd here, and then on the other members, which join the new cluster",
             "its backups need a repository of their own: keep the old one as it is",
         ]

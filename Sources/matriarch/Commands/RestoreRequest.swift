@@ -13,6 +13,8 @@ struct RestoreRequest {
     let copy: (directory: String, port: UInt16)?
     /// Nil for the cluster's own.
     let repository: BackupRepository?
+    /// Nil for the version that the repository has last had.
+    let major: Int?
 
     init(_ invocation: Invocation) throws(Problem) {
         guard ["to-time", "to-lsn", "latest"].count(where: invocation.has) == 1 else {
@@ -31,6 +33,10 @@ struct RestoreRequest {
             target = .position(lsn)
         } else {
             target = .latest
+        }
+        major = invocation["major"].flatMap { Int($0) }
+        if let text = invocation["major"], !(10...99).contains(major ?? 0) {
+            throw Problem(description: "--major '\(text)': must be a major version of PostgreSQL, such as 15")
         }
         copy = try Self.copy(invocation)
         if !invocation.has("repository"),

@@ -6,8 +6,8 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch upgrade`, `upgrade finish` and `upgrade rollback`. The cluster does the work, and the command
-/// follows it in the status.
+/// `matriarch upgrade` and its subcommands. The cluster does the work, and the command follows it in the
+/// status.
 struct UpgradeCommand {
     let conversation: Conversation
 
@@ -50,6 +50,13 @@ struct UpgradeCommand {
             if upgrade.phase.isUndecided { return .working }
             guard status.writable else { return .opening }
             return upgrade.phase == .abandoned ? .failed(upgrade.summary) : .done
+        }
+    }
+
+    func cancel() -> ExitCode {
+        carryOut([:]) { status in
+            guard status.upgrade?.phase == .abandoned else { return .lost }
+            return status.writable ? .done : .opening
         }
     }
 

@@ -19,7 +19,9 @@ extension Service {
         var instance = configuration.postgresInstance
         // A witness runs no Postgres and needs none.
         if configuration.nodeKind == .data {
-            try checkPostgres(instance, &settings, isMember: loaded.durable.hard.committed != nil)
+            let isMember = loaded.durable.hard.committed != nil
+            if !isMember { try instance.forgetProgramsOfRemovedData() }
+            try checkPostgres(instance, &settings, isMember: isMember)
         }
         let proof = try configuration.loadProof(
             instance: loaded.durable.instance,

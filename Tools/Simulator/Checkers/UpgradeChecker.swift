@@ -47,15 +47,21 @@ struct UpgradeChecker: Checker {
 
     private func judgeSwitch(_ upgrade: MajorUpgrade, _ document: ClusterDocument, _ world: World) -> String?
     {
-        guard let primary = world.machine(upgrade.member)?.postgres, let new = primary.upgrade?.newData else {
-            return nil
+        func hasItsDisk(_ machine: Machine) -> Bool {
+            document.instance(of: machine.id) == machine.agent.durable.instance && !machine.hasOlderData
+                && !machine.isRolledBack
         }
-        if let old = primary.directory?.log, let lost = world.wal.writes(of: old, notIn: new.log).first {
+        guard let primary = world.machine(upgrade.member) else { return nil }
+        guard let new = primary.postgres.upgrade?.newData else {
+            return hasItsDisk(primary) ? "\(primary.id) has no new data at the switch" : nil
+        }
+        if let old = primary.postgres.directory?.log,
+            let lost = world.wal.writes(of: old, notIn: new.log).first
+        {
             return "the new data lacks write \(lost)"
         }
         let lacking = document.durability.current.members.compactMap(world.machine).filter { machine in
-            document.instance(of: machine.id) == machine.agent.durable.instance && !machine.hasOlderData
-                && !machine.isRolledBack && machine.postgres.upgrade?.newData?.log != new.log
+            hasItsDisk(machine) && machine.postgres.upgrade?.newData?.log != new.log
         }
         return lacking.first.map { "\($0.id) is in the synchronous set without the new data" }
     }
