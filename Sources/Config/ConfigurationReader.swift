@@ -7,6 +7,8 @@ public struct ConfigurationSources {
     /// Nil: the standard path, which may be missing.
     public var path: String?
     public var flags: [SettingFlag]
+    /// The data directory that is being adopted: its version chooses Postgres' programs.
+    public var adopted: String?
 
     public init(machine: Machine, files: ConfigurationFiles, path: String? = nil, flags: [SettingFlag] = []) {
         self.machine = machine
@@ -228,9 +230,9 @@ struct ConfigurationReader {
         let servers = sources.machine.postgresBinDirectories
         // Without a choice the disk is left alone: it may not answer.
         guard servers.count > 1 else { return nil }
-        for place in ["", ".previous", ".wal"] {
-            let file = configuration.dataDirectory + place + "/PG_VERSION"
-            guard case .success(let bytes) = sources.files.bytes(file) else { continue }
+        let own = ["", ".adopted", ".previous", ".wal"].map { configuration.dataDirectory + $0 }
+        for place in sources.adopted.map({ [$0] }) ?? own {
+            guard case .success(let bytes) = sources.files.bytes(place + "/PG_VERSION") else { continue }
             let version = String(decoding: bytes, as: UTF8.self).filter { !$0.isWhitespace }
             return servers.first { $0.hasSuffix("/\(version)/bin") }
         }

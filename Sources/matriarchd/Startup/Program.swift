@@ -43,7 +43,9 @@ enum Program {
     }
 
     private static func adopt(_ asked: AgentArguments, _ directory: String) -> Int32 {
-        switch Configuration.read(sources(asked)) {
+        var sources = sources(asked)
+        sources.adopted = directory
+        switch Configuration.read(sources) {
         case .refused(let errors): return refuse(errors)
         case .ok(let configuration, _):
             let isCheck = asked.modifiers.contains(.check)
