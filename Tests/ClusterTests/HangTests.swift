@@ -160,6 +160,8 @@ extension RealPostgres {
             try disk.fill(leaving: 30 << 10)
             try herd.until("people are told") { troubled.hasLogged("wal-space-low", 1) }
             let session = try Session(troubled.database, within: .seconds(5))
+            // Without it, checkpoints may recycle the WAL as fast as it is written.
+            try session.run("select pg_create_physical_replication_slot('junk', true, true)")
             var fault = Moment.current
             for _ in 0..<2000 {
                 fault = .current

@@ -156,10 +156,10 @@ struct EventLoopTests {
     @Test func aWorkersResultsComeBackInOrderOnTheLoop() throws {
         let loop = try EventLoop()
         let worker = try WorkerThread(name: "worker", loop: loop, capacity: 8)
-        let notes = Notes()
+        let (notes, loopThread) = (Notes(), pthread_self())
         for number in 0..<5 {
             try worker.submit {
-                #expect(!loop.isCurrent || number < 0)
+                #expect(pthread_self() != loopThread)
                 return number * number
             } then: { square in
                 notes.lines.append("\(square)")
