@@ -132,6 +132,7 @@ LONG_SWEEPS = (
     "SecurityTests/aLossAtAnyMoment",
 )
 SLOW_ON_POSTGRES = ("^PostgresTests.(Archive|OwnFile|WALPlace)Tests/",)
+FROM_15_ON = ("ArchiveTests/whatTwoPrimariesLeftIsArchivedByALibrary",)
 NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
 MANUAL = ("^PackageTests.ManualTests/",)
 
@@ -227,6 +228,9 @@ failover_slots = Stage("failover slots", tests=FAILOVER_SLOTS, after=ALL_BUILT)
 mischief = Stage("mischief", tests=EACH_MISCHIEF, after=ALL_BUILT)
 crowd = Stage("crowd", tests=CROWD, after=ALL_BUILT, alone=True, minutes=30)
 regions = Stage("regions", tests=REGIONS, split=Split.TEST, after=ALL_BUILT, share=3)
+upgrade = Stage(
+    "upgrade", tests=UPGRADE, without=UPGRADE_OF_SLOTS, after=(*ALL_BUILT, "fetch 18")
+)
 package = Stage(
     "package", tests=("^PackageTests",), after=(*ALL_BUILT, "Debian image"), share=3
 )
@@ -251,8 +255,9 @@ TEST = [
 
 
 def whole_major(major: int) -> list[Stage]:
+    without = FIGURES + (FROM_15_ON if major < 15 else ())
     postgres = Stage(
-        "Postgres", tests=ON_POSTGRES, without=FIGURES, after=ALL_BUILT, share=1
+        "Postgres", tests=ON_POSTGRES, without=without, after=ALL_BUILT, share=1
     )
     return [on_major(major, stage) for stage in (slow_clusters, clusters, postgres)]
 
@@ -274,12 +279,9 @@ LONG = {
     ],
     "moving": [Stage("moving", tests=MOVING, after=(*ALL_BUILT, "rivals"), share=3)],
     "upgrade": [
-        Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 18")),
-        on_major(14, Stage("upgrade", tests=UPGRADE, after=(*ALL_BUILT, "fetch 17"))),
-        on_major(
-            17,
-            Stage("upgrade", tests=UPGRADE_OF_SLOTS, after=(*ALL_BUILT, "fetch 18")),
-        ),
+        upgrade,
+        on_major(14, replace(upgrade, after=(*ALL_BUILT, "fetch 17"))),
+        on_major(17, replace(upgrade, tests=UPGRADE_OF_SLOTS, without=())),
     ],
     "14": whole_major(14),
     "16": [on_major(16, story)],
