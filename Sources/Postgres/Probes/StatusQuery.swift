@@ -40,7 +40,11 @@ final class StatusQuery {
 
     /// Takes one report. It is nil when Postgres did not answer, but has not been silent for long enough to
     /// count as unresponsive.
+    ///
+    /// The report is dated from its beginning. A slow one would otherwise replace the report of an operation
+    /// that has ended meanwhile, with facts from before that end.
     func look() -> PostgresReport? {
+        let began = Self.now
         upkeep = (false, false)
         // This is read first: the stage changes before the data does, and the servers of pg_upgrade are not
         // this member's Postgres.
@@ -56,6 +60,7 @@ final class StatusQuery {
             if report?.state == .stopped { report?.unusable = "\(error)" }
         }
         report?.upgrade = try? upgrade.get()?.stage
+        report?.takenAt = began
         return report
     }
 
@@ -148,7 +153,6 @@ final class StatusQuery {
         }
         try askSettings(session, &report, facts, deadline)
         unansweredSince = nil
-        report.takenAt = Self.now
         return report
     }
 
@@ -336,7 +340,6 @@ final class StatusQuery {
             report.isTorn = report.isTorn || Files.exists(instance.tornMarker)
             if !report.isTorn { report.unusable = "\(error)" }
         }
-        report.takenAt = Self.now
         return report
     }
 
