@@ -6,6 +6,7 @@ extension RealPostgres {
     @Suite("Disks that fill", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
     struct DiskLimitTests {
         private static let refusal = "in a read-only transaction"
+        private static let reason = "show matriarch.read_only_reason"
 
         private func refusal(at door: Door) -> String? {
             do {
@@ -18,7 +19,7 @@ extension RealPostgres {
         private func fill(through door: Door, with script: String, in herd: Herd) throws {
             for _ in 0..<20 {
                 let error = #expect(throws: LabError.self) {
-                    try PgBench.run(door, ["-f", script, "-R", "150"], clients: 2, for: .seconds(300))
+                    try PgBench.run(door, ["-f", script, "-R", "500"], clients: 2, for: .seconds(300))
                 }
                 try #require(
                     error?.description.contains(Self.refusal) == true, "\(String(describing: error))")
@@ -35,13 +36,7 @@ extension RealPostgres {
             "pgbench fills all disks: writes stop, reads and a failover go on, and a drop brings writes back")
         func allFillTogether() throws {
             let herd = try Arena.makeHerd()
-            let disks = try herd.nodes.map { node in
-                let place = node.directory + "/disk"
-                try herd.machine.makeDirectory(place)
-                try node.configure(["data_directory": place + "/data"])
-                return try SmallDisk(at: place, kilobytes: 700 << 10)
-            }
-            defer { withExtendedLifetime(disks) {} }
+            try herd.putDataOnSmallDisks()
             try herd.start()
             try herd.until(.counted(2), within: Arena.patience)
             let first = try herd.primary()
@@ -72,9 +67,10 @@ extension RealPostgres {
             try first.losePower()
             try herd.until(.primary(isNot: first.name), seenBy: [survivor], within: Arena.patience)
             #expect(refusal(at: application)?.contains(Self.refusal) == true)
-            #expect(
-                try Session(application, within: .seconds(20)).value("select count(*) > 0 from orders") == "t"
-            )
+            let reader = try Session(application, within: .seconds(20))
+            #expect(try reader.value(Self.reason)?.contains("a disk is nearly full") == true)
+            // This sets hint bits, so it writes an image of each page to the WAL.
+            #expect(try reader.value("select count(*) > 0 from orders", within: Arena.patience) == "t")
             try first.returnPower()
             try herd.until(herd.isWhole, within: Arena.patience)
 
@@ -84,6 +80,7 @@ extension RealPostgres {
             try herd.until("applications write again", within: Arena.patience) {
                 refusal(at: application) == nil
             }
+            #expect(try reader.value(Self.reason) == "")
             try herd.until("the operator's role is as it was") {
                 try rescue.value("select rolconfig is null from pg_roles where rolname = current_user") == "t"
             }
@@ -91,6 +88,43 @@ extension RealPostgres {
                 herd.nodes.allSatisfy { !$0.log().contains("PANIC") && !$0.log().contains("No space left") })
             #expect(herd.nodes.map { $0.log().ranges(of: "event=clone ").count } == cloned)
             try herd.destroy()
+        }
+
+        @Test("At the limit a slot keeps the WAL that it has, and loses it before the disk is full")
+        func slotGivesWay() throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["disk_read_only_at": "50%"])
+            defer { _ = try? herd.destroy() }
+            try herd.putDataOnSmallDisks()
+            try herd.start()
+            try herd.until(.writable, within: Arena.patience)
+            let node = herd.nodes[0]
+            let session = try Session(node.database, within: .seconds(10))
+            func slotState(afterWriting segments: Int) throws -> String? {
+                for _ in 0..<segments {
+                    try session.run("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+                    try session.run("checkpoint", within: Arena.patience)
+                }
+                return try session.value("select wal_status from pg_replication_slots")
+            }
+            try session.run("select pg_create_physical_replication_slot('forgotten', true)")
+            #expect(try slotState(afterWriting: 21) == "extended")
+            try herd.until("writes are refused") { node.log().contains("event=disk-read-only") }
+            #expect(try slotState(afterWriting: 2) == "extended")
+            #expect(try slotState(afterWriting: 25) == "lost")
+            try herd.until("writes are let in again") { node.log().contains("event=disk-writable") }
+            #expect(!node.log().contains("No space left"))
+        }
+    }
+}
+
+extension Herd {
+    /// Each node gets 700 MB of its own, at `disk` in its directory.
+    func putDataOnSmallDisks() throws {
+        for node in nodes {
+            let place = node.directory + "/disk"
+            try machine.makeDirectory(place)
+            try node.configure(["data_directory": place + "/data"])
+            _ = try SmallDisk(at: place, kilobytes: 700 << 10)
         }
     }
 }

@@ -136,18 +136,20 @@ struct ManagedSettings {
         _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: Tuning?
     ) throws -> [(String, String)] {
         var terms = try terms(
-            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), lease: configuration.lease)
+            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), lease: configuration.lease,
+            isDiskFull: configuration.isReadOnly)
         if let tuning { terms.keptMegabytes = min(terms.keptMegabytes, tuning.keptMegabytes) }
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
-        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) })
+        let bar: [(String, String)] = configuration.isReadOnly ? WriteBar.settings : []
+        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + bar
     }
 
-    private func terms(syncStandbys: String, lease: Duration) throws -> Terms {
+    private func terms(syncStandbys: String, lease: Duration, isDiskFull: Bool = false) throws -> Terms {
         let timeout = lease.clamped(to: .seconds(3) ... .seconds(10)).milliseconds
-        return Terms(
-            syncStandbys: syncStandbys, timeout: "\(timeout)ms", slotLimit: "\(try slotLimitMegabytes())MB")
+        let limit = try slotLimitMegabytes(isDiskFull: isDiskFull)
+        return Terms(syncStandbys: syncStandbys, timeout: "\(timeout)ms", slotLimit: "\(limit)MB")
     }
 
     private static let levelKey = "synchronous_commit"
@@ -163,13 +165,18 @@ struct ManagedSettings {
 
     /// A quarter of the free space rounded down to a power of two, between 1 and 64 GB, so that a standby
     /// that stays away can't fill the disk and the value seldom changes.
-    private func slotLimitMegabytes() throws -> UInt64 {
+    ///
+    /// A full disk may lack that gigabyte. Slots then get the WAL that is there, and half of the free space.
+    private func slotLimitMegabytes(isDiskFull: Bool) throws -> UInt64 {
         let path =
             Files.isDirectory(instance.data("pg_wal")) ? instance.data("pg_wal") : instance.dataDirectory
         let quarter = (try Files.freeBytes(at: path) / 4) >> 20
         var limit: UInt64 = 1024
         while limit * 2 <= min(quarter, 65536) { limit *= 2 }
-        return limit
+        guard isDiskFull else { return limit }
+        // A checkpoint may remove a file meanwhile.
+        let present = try Files.list(path).reduce(UInt64(0)) { $0 + (Files.size(of: "\(path)/\($1)") ?? 0) }
+        return min(limit, (present >> 20) + 2 * quarter)
     }
 
     /// Keys that are on the command line, where no file reaches them.
@@ -201,7 +208,6 @@ struct ManagedSettings {
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         let tuning = try TuningFile(instance: instance).tuning(for: configuration)
         for (key, value) in try values(configuration, level, tuning) { text += "\(key) = '\(value)'\n" }
-        if configuration.isReadOnly { text += "\(WriteBar.setting) = on\n" }
         text += try ArchiveSettings.prepare(configuration, instance)
         let stage = configuration.security?.tls ?? .off
         text += instance.replicationTLS(at: stage)?.includeLine ?? ""

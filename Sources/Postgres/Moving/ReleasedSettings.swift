@@ -46,8 +46,9 @@ struct ReleasedSettings {
         let socket = member.socketDirectory
         var all = try shared()
         // A standby had this level for the case of a promotion that nobody ordered.
-        all += try entries(in: ManagedSettings.fileName).filter {
-            ($0.key != "synchronous_commit" || !names.isEmpty) && $0.key != WriteBar.setting
+        all += try entries(in: ManagedSettings.fileName).filter { entry in
+            (entry.key != "synchronous_commit" || !names.isEmpty)
+                && !WriteBar.settings.contains { $0.key == entry.key }
         }
         if member.staysPrimary { all += try entries(in: SettingOverrides.fileName) }
         for argument in try ManagedSettings(instance: instance).arguments {

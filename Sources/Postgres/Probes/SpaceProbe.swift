@@ -4,33 +4,44 @@ public import Supervision
 /// Finds the fullest of the disks with the data, the WAL and the tablespaces. It has a thread of its own, so
 /// that a tablespace that hangs does not pass for a WAL disk that does.
 public final class SpaceProbe: Sendable {
+    private struct Finding {
+        let takenAt = BootClock.now()
+        var disks: [DiskUse] = []
+    }
+
     private let instance: PostgresInstance
-    private let thread: ProbeThread<DiskUse?>
+    private let thread: ProbeThread<Finding>
 
     public init(instance: PostgresInstance) throws(SystemError) {
         self.instance = instance
-        thread = try ProbeThread(every: .seconds(1), whileWanted: .milliseconds(100), nil)
+        thread = try ProbeThread(every: .seconds(1), whileWanted: .milliseconds(100), Finding())
     }
 
     /// Starts the thread, which ends with the process; called once.
     public func start() throws(SystemError) {
-        try thread.start(name: "space-probe") { [instance] _, _ in Self.fullest(of: instance) }
+        try thread.start(name: "space-probe") { [instance] _, _ in Finding(disks: Self.disks(of: instance)) }
     }
 
     /// Whether to probe more often, because little space is left. From any thread.
     public func hurry(_ isHurried: Bool) { thread.want(isHurried) }
 
     /// Nil while there is no data directory. Any thread may read this.
-    public var fullest: DiskUse? { thread.now.finding }
+    public var fullest: DiskUse? { thread.now.finding.disks.max { $0.percent < $1.percent } }
 
-    static func fullest(of instance: PostgresInstance) -> DiskUse? {
+    /// The free space for WAL; nil if the figure is so old that `StorageProbe` has a newer one.
+    public var walFreeBytes: UInt64? {
+        let found = thread.now.finding
+        guard .nanoseconds(BootClock.now() - found.takenAt) < StorageProbe.interval else { return nil }
+        return found.disks.first { $0.path == instance.data("pg_wal") }?.freeBytes
+    }
+
+    private static func disks(of instance: PostgresInstance) -> [DiskUse] {
         let paths =
             [instance.dataDirectory, instance.data("pg_wal")]
             + Tablespace.linked(from: instance.dataDirectory).map(\.path)
         // A directory is missing while a clone or a rewind replaces it.
-        let disks = paths.compactMap { path in
+        return paths.compactMap { path in
             (try? Files.space(at: path)).map { DiskUse(path: path, usedBytes: $0.used, freeBytes: $0.free) }
         }
-        return disks.max { $0.percent < $1.percent }
     }
 }

@@ -71,7 +71,8 @@ final class HealthWatch {
             passed: disk.passedAt.map(Instant.init(nanoseconds:)), isExpected: isDiskExpected, at: now)
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
-            storageError: disk.error, advice: session.advice, walFreeBytes: disk.freeBytes)
+            storageError: disk.error, advice: session.advice,
+            walFreeBytes: space.walFreeBytes ?? disk.freeBytes)
         (report.damage, report.disk) = (session.damage, space.fullest)
         if let bytes = disk.segmentBytes { report.walSegmentBytes = bytes }
         return report
