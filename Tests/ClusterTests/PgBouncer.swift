@@ -30,7 +30,9 @@ final class PgBouncer {
         waitUntil("PgBouncer listens") { Files.exists(directory.file(".s.PGSQL.6432")) }
     }
 
-    deinit {
+    deinit { Self.end(process) }
+
+    static func end(_ process: ChildProcess) {
         try? process.signal(SIGKILL)
         _ = process.wait()
     }

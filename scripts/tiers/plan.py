@@ -83,7 +83,7 @@ BACKUPS = (
 )
 MOVING = ("MovingTests/",)
 UPGRADE = (
-    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check)Tests/",
+    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check|Surroundings)Tests/",
     "^ClusterTests.*/MajorUpgradeTests/",
 )
 UPGRADE_OF_SLOTS = ("/UpgradeContentTests/logicalSlot",)

@@ -37,6 +37,11 @@ enum SessionOptions {
             + text(own + (version.has(.loginTriggers) ? ["event_triggers=off"] : []))
     }
 
+    /// The options for pg_upgrade, which both versions must know. Its result is flushed once, at the end.
+    static func ofUpgrade(from version: PostgresVersion) -> String {
+        superuser(on: version) + text(["synchronous_commit=off"])
+    }
+
     /// What the replication role can't ask for by itself. The library is one that every installation has:
     /// pg_dump can't write an empty list.
     static func ofReplicationRole(on version: PostgresVersion) -> [(name: String, value: String)] {

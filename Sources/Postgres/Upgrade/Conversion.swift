@@ -57,8 +57,7 @@ struct Conversion {
         let control = try ControlData.read(instance)
         let new = try newCluster(record, as: Files.readText(roleFile))
         try files.advance(&record, to: .converting)
-        let failure = try new.upgrade(
-            from: files.oldSettings, programs: instance.binDirectory, context.cancellation)
+        let failure = try new.upgrade(from: files.oldSettings, of: instance, context.cancellation)
         if let failure { throw PostgresError.refused("pg_upgrade fails", failure) }
         record.stage.system = try ControlData.read(new.instance).systemIdentifier
         try Parcel(files: files, major: plan.programs.major).pack(after: control)

@@ -88,9 +88,14 @@ struct ScratchCluster {
 
     /// Runs `pg_upgrade --link` into this cluster, without a flush. It takes as long as the schema needs.
     ///
-    /// - Parameter old: the old data directory, or a directory with its settings.
+    /// - Parameters:
+    ///   - old: the old data directory, or a directory with its settings.
+    ///   - member: the Postgres with the old programs.
     /// - Returns: why it failed; nil when it succeeded.
-    func upgrade(from old: String, programs: String, _ cancellation: Cancellation? = nil) throws -> String? {
+    func upgrade(from old: String, of member: PostgresInstance, _ cancellation: Cancellation? = nil) throws
+        -> String?
+    {
+        let (programs, options) = (member.binDirectory, SessionOptions.ofUpgrade(from: member.version))
         let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)
         let (isSuccess, said) = try instance.attempt(
             "pg_upgrade",
@@ -98,7 +103,7 @@ struct ScratchCluster {
                 "--link", "--no-sync", "--jobs=\(jobs)", "--username=\(instance.adminRole)",
                 "--socketdir=\(instance.socketDirectory)", "--old-bindir=\(programs)", "--old-datadir=\(old)",
                 "--new-bindir=\(instance.binDirectory)", "--new-datadir=\(instance.dataDirectory)",
-            ], within: nil, cancellation)
+            ], options: options, within: nil, cancellation)
         return isSuccess ? nil : try upgradeFailure(said)
     }
 
@@ -120,10 +125,13 @@ struct ScratchCluster {
 
 extension PostgresInstance {
     /// Runs one of Postgres' programs beside the data directory to its end. It ends with the agent too.
+    ///
+    /// - Parameter options: the `SessionOptions` for a program that takes no connection string.
     func attempt(
-        _ name: String, _ arguments: [String], within limit: Duration?, _ cancellation: Cancellation? = nil
+        _ name: String, _ arguments: [String], options: String? = nil, within limit: Duration?,
+        _ cancellation: Cancellation? = nil
     ) throws -> (isSuccess: Bool, said: String) {
-        let child = try spawn(name, arguments, deathSignal: SIGKILL)
+        let child = try spawn(name, arguments, options: options, deathSignal: SIGKILL)
         let deadline = limit.map(Deadline.after) ?? .max
         while !Deadline.isPast(deadline), cancellation?.isCancelled != true {
             guard let exit = child.wait(until: Deadline.after(.milliseconds(100))) else { continue }
@@ -135,11 +143,15 @@ extension PostgresInstance {
         throw PostgresError(.timedOut, name)
     }
 
-    fileprivate func spawn(_ name: String, _ arguments: [String], deathSignal: Int32) throws -> ChildProcess {
+    fileprivate func spawn(_ name: String, _ arguments: [String], options: String? = nil, deathSignal: Int32)
+        throws -> ChildProcess
+    {
+        var environment = Self.plainEnvironment
         // A trial server must not speak to systemd in the agent's name.
-        try ChildProcess.spawn(
-            executable: program(name), arguments: arguments,
-            environment: Self.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" },
+        environment["NOTIFY_SOCKET"] = nil
+        environment["PGOPTIONS"] = options
+        return try ChildProcess.spawn(
+            executable: program(name), arguments: arguments, environment: environment,
             workingDirectory: Files.directory(of: dataDirectory),
             standardOutput: .capture(limit: 1 << 16), standardError: .capture(limit: 1 << 16),
             deathSignal: deathSignal)

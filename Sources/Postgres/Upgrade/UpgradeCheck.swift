@@ -33,11 +33,12 @@ public struct UpgradeCheck: Sendable {
     ]
 
     private let instance: PostgresInstance
-
     private let hasBackups: Bool
+    private let diskLimit: Int?
 
-    public init(_ instance: PostgresInstance, hasBackups: Bool = false) {
-        (self.instance, self.hasBackups) = (instance, hasBackups)
+    /// - Parameter diskLimit: the cluster's `disk_read_only_at`, which the check's files must not reach.
+    public init(_ instance: PostgresInstance, hasBackups: Bool = false, diskLimit: Int? = nil) {
+        (self.instance, self.hasBackups, self.diskLimit) = (instance, hasBackups, diskLimit)
     }
 
     var place: ScratchPlace { ScratchPlace("rehearsal", beside: instance) }
@@ -115,10 +116,14 @@ public struct UpgradeCheck: Sendable {
 
     private func checkRoom(for source: UpgradeSource) throws {
         let parent = Files.directory(of: instance.dataDirectory)
-        let (needed, free) = (2 * source.catalogBytes + Self.spareBytes, try Files.freeBytes(at: parent))
+        let (needed, space) = (2 * source.catalogBytes + Self.spareBytes, try Files.space(at: parent))
+        // Percentages are rounded up, so the limit is reached a point early.
+        let usable = (space.used + space.free) / 100 * UInt64(diskLimit.map { $0 - 1 } ?? 100)
+        let free = usable - min(usable, space.used)
         guard free < needed else { return }
+        let below = diskLimit.map { " below disk_read_only_at (\($0)%)" } ?? ""
         throw PostgresError.refused(
-            "the check needs \(needed >> 20) MB in \(parent)", "\(free >> 20) MB are free: make room")
+            "the check needs \(needed >> 20) MB in \(parent)", "\(free >> 20) MB are free\(below): make room")
     }
 
     /// What the data and this member's settings use, and the new version does not have here.

@@ -13,7 +13,7 @@ struct UpgradeRehearsal {
         let old = try ScratchCluster("old", beside: instance, programs: instance.binDirectory, like: source)
         report.findings += try copySchema(to: old)
         let began = BootClock.now()
-        if let failure = try new.upgrade(from: old.instance.dataDirectory, programs: instance.binDirectory) {
+        if let failure = try new.upgrade(from: old.instance.dataDirectory, of: instance) {
             return report.findings.append(Finding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
         }
         report.seconds = Double((BootClock.now() - began) / 1_000_000) / 1000

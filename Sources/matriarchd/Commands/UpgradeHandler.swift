@@ -136,7 +136,8 @@ final class UpgradeHandler {
         }
         if isBusy { return Answer() }
         let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == me)
-        let check = UpgradeCheck(instance, hasBackups: node.document?.backup != nil)
+        let check = UpgradeCheck(
+            instance, hasBackups: node.document?.backup != nil, diskLimit: node.document?.diskReadOnlyAt)
         do {
             try begin({ check.run(to: request.major, programs: request.programs, rehearses: rehearses) }) {
                 self.results = self.results.suffix(7) + [(request, $0)]
