@@ -40,6 +40,14 @@ struct AgentDatabase {
         try SpareLogin(instance: instance).remember(by: session, until: deadline)
     }
 
+    /// Whether the session is in `postgres`, and that has a connection limit. A superuser gets in anyway,
+    /// and the remembered names may be older than the limit.
+    static func isLimited(_ session: Session, until deadline: Int64) throws(PostgresError) -> Bool {
+        guard session.database == usual else { return false }
+        let limit = "select datconnlimit from pg_database where datname = current_database()"
+        return try session.query(limit, until: deadline).value != "-1"
+    }
+
     /// Creates the spare database on a primary.
     ///
     /// - Returns: a session in the spare database.

@@ -26,8 +26,16 @@ extension Upstream {
 
     /// Opens a session in the database where the primary's agent has given the replication role its rights.
     func session(from instance: PostgresInstance, until deadline: Int64) throws(PostgresError) -> Session {
-        try Session.open(parameters(from: instance), inOneOf: AgentDatabase.wellKnown, until: deadline) {
-            $0 == .tooManyConnections
+        let parameters = parameters(from: instance)
+        func open(_ databases: [String]) throws(PostgresError) -> Session {
+            try Session.open(parameters, inOneOf: databases, until: deadline) { $0 == .tooManyConnections }
+        }
+        let session = try open(AgentDatabase.wellKnown)
+        guard try AgentDatabase.isLimited(session, until: deadline) else { return session }
+        do { return try open([AgentDatabase.spare]) } catch {
+            // That agent has not left its database yet.
+            guard error.state?.isClosedDatabase == true else { throw error }
+            return session
         }
     }
 

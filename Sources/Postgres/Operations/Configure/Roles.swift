@@ -21,7 +21,9 @@ struct Roles {
                 "the role \(credentials.adminRole) was changed by hand: it may log in as superuser again")
             session = try context.openSession()
         }
-        guard session.isBorrowed else { return session }
+        guard try session.isBorrowed || AgentDatabase.isLimited(session, until: context.deadline) else {
+            return session
+        }
         do { return try AgentDatabase(instance: instance).leave(session) } catch {
             Log.warning("the agent stays in the database \(session.database)", [("error", "\(error)")])
             return session
