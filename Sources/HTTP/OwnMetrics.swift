@@ -56,6 +56,14 @@ extension Metric {
         Metric("matriarch_wal_free_bytes", .gauge, "Free space on the file system of this node's WAL.") {
             scrape in scrape.report.own?.walFreeBytes.map(Double.init)
         },
+        Metric("matriarch_disk_used_ratio", .gauge, "How full this node's fullest disk with data or WAL is.")
+        {
+            scrape in scrape.report.own?.diskPercent.map { Double($0) / 100 }
+        },
+        Metric("matriarch_disk_read_only", .gauge, "1 while disk_read_only_at refuses applications' writes.")
+        {
+            scrape in scrape.report.status.readOnly == nil ? 0 : 1
+        },
     ]
 
     private static let infoLabels = ["region", "agent_version", "postgres_version"]

@@ -19,7 +19,7 @@ extension RealPostgres {
         private func fill(through door: Door, with script: String, in herd: Herd) throws {
             for _ in 0..<20 {
                 let error = #expect(throws: LabError.self) {
-                    try PgBench.run(door, ["-f", script, "-R", "500"], clients: 2, for: .seconds(300))
+                    try PgBench.run(door, ["-f", script, "-R", "150"], clients: 2, for: .seconds(300))
                 }
                 try #require(
                     error?.description.contains(Self.refusal) == true, "\(String(describing: error))")
@@ -84,8 +84,11 @@ extension RealPostgres {
             try herd.until("the operator's role is as it was") {
                 try rescue.value("select rolconfig is null from pg_roles where rolname = current_user") == "t"
             }
-            #expect(
-                herd.nodes.allSatisfy { !$0.log().contains("PANIC") && !$0.log().contains("No space left") })
+            for node in herd.nodes {
+                let lines = node.log().split(separator: "\n")
+                let failures = lines.filter { $0.contains("PANIC") || $0.contains("No space left") }
+                #expect(failures == [], "on \(node.name); \(first.name) was the primary")
+            }
             #expect(herd.nodes.map { $0.log().ranges(of: "event=clone ").count } == cloned)
             try herd.destroy()
         }
@@ -109,6 +112,11 @@ extension RealPostgres {
             try session.run("select pg_create_physical_replication_slot('forgotten', true)")
             #expect(try slotState(afterWriting: 21) == "extended")
             try herd.until("writes are refused") { node.log().contains("event=disk-read-only") }
+            try herd.until("the metrics say so") {
+                let metrics = try node.get("/metrics").body
+                return metrics.contains(#/matriarch_disk_read_only\{.*\} 1/#)
+                    && metrics.contains(#/matriarch_disk_used_ratio\{.*\} 0\.[56]/#)
+            }
             #expect(try slotState(afterWriting: 2) == "extended")
             #expect(try slotState(afterWriting: 25) == "lost")
             try herd.until("writes are let in again") { node.log().contains("event=disk-writable") }

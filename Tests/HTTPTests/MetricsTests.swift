@@ -54,7 +54,7 @@ struct MetricsTests {
             #"matriarch_takeover_phase_seconds_bucket{\#(who),phase="detected",le="0.25"} 1"#,
             #"matriarch_takeover_phase_seconds_bucket{\#(who),phase="open",le="+Inf"} 1"#,
             #"matriarch_takeover_phase_seconds_sum{\#(who),phase="open"} 3"#, "pg_up 0",
-            "matriarch_proxy_held{\(who)} 1",
+            "matriarch_proxy_held{\(who)} 1", "matriarch_disk_read_only{\(who)} 0",
             #"matriarch_proxy_refused_total{\#(who),reason="no_server"} 4"#,
         ] { #expect(primary.contains(line + "\n"), "\(line) in\n\(primary)") }
         #expect(try Self.scrape(.healthy(.replica)).contains("\nmatriarch_writable{\(who)} 0\n"))

@@ -3,6 +3,13 @@ groups:
   - name: matriarch
     rules:
       # Calls a person now.
+      - alert: MatriarchDiskReadOnly
+        expr: max by (cluster) (matriarch_disk_read_only) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} refuses writes, because its disks are nearly full"
+          description: "Enlarge the disks, or drop data. `matriarch events` says what takes the space."
+
       - alert: MatriarchNoWrites
         expr: max by (cluster) (matriarch_writable) == 0
         for: 30s
@@ -69,6 +76,15 @@ groups:
         annotations:
           summary: "Check {{ $labels.check }} of {{ $labels.node }} does not pass"
           description: "http://{{ $labels.instance }}/flycheck/{{ $labels.check }} shows the failing line."
+
+      - alert: MatriarchDiskFilling
+        # Ten points below the default of disk_read_only_at.
+        expr: matriarch_disk_used_ratio >= 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.node }} is {{ $value | humanizePercentage }} full"
+          description: "Writes stop at disk_read_only_at. `matriarch events` says what grows."
 
       - alert: MatriarchDiskAlmostFull
         expr: matriarch_wal_free_bytes < 2 * 1024 * 1024 * 1024

@@ -119,7 +119,25 @@ tests:
       - {series: 'matriarch_check_passing{cluster="main",node="pg1",instance="pg1:5500",check="vm"}', values: '0x200'}
       - {series: 'matriarch_wal_free_bytes{cluster="main",node="pg1"}', values: '1073741824x200'}
       - {series: 'matriarch_paused{cluster="main",node="pg1"}', values: '1x200'}
+      - {series: 'matriarch_disk_used_ratio{cluster="main",node="pg1"}', values: '0.84x6 0.95x194'}
+      - {series: 'matriarch_disk_read_only{cluster="main",node="pg1"}', values: '0x6 1x194'}
     alert_rule_test:
+      - {eval_time: 30m, alertname: MatriarchDiskFilling}
+      - {eval_time: 30m, alertname: MatriarchDiskReadOnly}
+      - eval_time: 1h
+        alertname: MatriarchDiskFilling
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main, node: pg1}
+            exp_annotations:
+              summary: "A disk of pg1 is 95% full"
+              description: "Writes stop at disk_read_only_at. `matriarch events` says what grows."
+      - eval_time: 1h
+        alertname: MatriarchDiskReadOnly
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: main}
+            exp_annotations:
+              summary: "Cluster main refuses writes, because its disks are nearly full"
+              description: "Enlarge the disks, or drop data. `matriarch events` says what takes the space."
       - eval_time: 1h
         alertname: MatriarchCheckFails
         exp_alerts:
