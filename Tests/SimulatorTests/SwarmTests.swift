@@ -12,6 +12,12 @@ struct SwarmTests {
         return simulation
     }
 
+    @Test func aPromotionThatBeganBeforeAPartialRecordAndFailedIsRewound() {
+        let outcome = simulation(224_966_469, minutes: 1).run()
+        #expect(outcome.violation == nil)
+        #expect(outcome.rewinds > 0)
+    }
+
     @Test(arguments: 1...4 as ClosedRange<UInt64>)
     func aFewSeedsGiveNoCauseForComplaint(_ seed: UInt64) {
         let outcome = simulation(seed, minutes: 2).run()

@@ -100,7 +100,9 @@ public struct Simulation: Hashable, Sendable {
     private func awaitArchive(_ world: World) {
         guard let log = world.machines.first(where: \.postgres.canAcknowledge)?.postgres.directory?.log
         else { return }
-        for _ in 0..<Simulation.archiveLimitSeconds where world.firstHole(in: log, before: log.end) != nil {
+        let backlog = world.firstHole(in: log, before: log.end).map { world.archive.number(of: log.end) - $0 }
+        for _ in 0..<max(Simulation.archiveLimitSeconds, (backlog ?? 0) / Simulation.segmentsPerSecond)
+        where world.firstHole(in: log, before: log.end) != nil {
             world.run(until: world.now + .seconds(1))
         }
         guard !world.isExhausted, let hole = world.firstHole(in: log, before: log.end) else { return }
@@ -108,5 +110,7 @@ public struct Simulation: Hashable, Sendable {
     }
 
     /// A round archives few segments, and the archive may have failed for minutes.
-    private static let archiveLimitSeconds = 600
+    private static let archiveLimitSeconds: UInt64 = 600
+    /// The least pace at which a longer backlog must shrink. The model's rounds archive fewer than five.
+    private static let segmentsPerSecond: UInt64 = 3
 }

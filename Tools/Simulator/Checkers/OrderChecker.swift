@@ -106,8 +106,14 @@ struct OrderChecker: Checker {
         if world.wal.contains(mine, in: theirs) {
             return "\(machine.id) is rewound though it holds nothing that \(source.id) does not"
         }
-        let kept = world.wal.whole(world.wal.prefix(of: mine, upTo: divergence.fork.lsn))
-        guard world.wal.contains(kept, in: theirs) else {
+        // A promotion that never opened is on record where its WAL ended, which may be inside a record. It
+        // began before that record, so the records are those of the fork's timeline, not the promotion's.
+        let fork = divergence.fork
+        let parent = world.wal.history(of: mine).first { world.wal.timeline(of: $0) == fork.timeline }
+        guard let parent else { return "\(machine.id) is rewound to \(fork), where its log has never been" }
+        let claimed = Log(branch: parent.branch, end: fork.lsn)
+        let kept = world.wal.whole(world.wal.prefix(of: claimed, upTo: fork.lsn))
+        guard world.wal.contains(kept, in: mine), world.wal.contains(kept, in: theirs) else {
             return "\(machine.id) keeps WAL up to \(divergence.fork) that \(source.id) does not have"
         }
         return nil
