@@ -43,8 +43,11 @@ extension RealPostgres {
         /// Neither a dry run nor a move that is called off changes anything.
         private static func thinkAgain(_ herd: Herd) throws {
             let (primary, node) = (try herd.primary(), herd.nodes[4])
-            let plan = try node.order("region", "move", "ams", "--dry-run")
-            #expect(plan.output.contains("the votes go to pg4, pg5, pg6"), "\(plan)")
+            // A member does not stream, and so gets no vote, while it changes to its cascading standby.
+            try herd.until("the plan names all members in ams") {
+                try node.order("region", "move", "ams", "--dry-run").output
+                    .contains("the votes go to pg4, pg5, pg6")
+            }
             // Its checkpoint does not end while the one who makes it stands still.
             let session = try Session(primary.database, within: .seconds(10))
             let who = "select pid from pg_stat_activity where backend_type = 'checkpointer'"

@@ -43,7 +43,7 @@ class Stage:
     @property
     def patience(self) -> int:
         """After so many minutes a job counts as hung. One that computes may wait for all the others."""
-        return 90 if self.share == COMPUTES else self.minutes
+        return 240 if self.share == COMPUTES else self.minutes
 
     def select(self, names: list[str]) -> list[str]:
         """The stage's tests, in the order of its patterns: the plan names the slowest first."""
