@@ -138,7 +138,7 @@ import Testing
                 // The command of docs/operate/databases.md.
                 let remedy = """
                     echo 'alter role matriarch_admin superuser login' | "$0" --single -D "$1" \
-                    -c synchronous_commit=local -c max_replication_slots=100 template1
+                    -c synchronous_commit=local -c max_replication_slots=200 template1
                     """
                 let (exit, _, error) = try ChildProcess.run(
                     "/bin/sh", ["-c", remedy, a.postgres.program("postgres"), a.postgres.dataDirectory],

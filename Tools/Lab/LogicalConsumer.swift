@@ -69,7 +69,7 @@ public final class LogicalConsumer: Sendable {
         let hosts = doors.map(\.address).joined(separator: ",")
         let place =
             "host=\(hosts) port=\(doors[0].port) dbname=\(doors[0].database) user=\(doors[0].user) "
-            + "password=\(doors[0].password) target_session_attrs=read-write connect_timeout=2"
+            + "password=\(doors[0].password) target_session_attrs=primary connect_timeout=2"
         let words = [
             herd.nodes[0].postgresBin + "/pg_recvlogical", "-d", place, "-S", slot, "--start", "--no-loop",
             "-s", "1", "-F", "1", "-f", file,
