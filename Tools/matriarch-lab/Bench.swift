@@ -55,7 +55,6 @@ struct Bench {
             switch (word, rest.popFirst().flatMap { Int($0) }) {
             case ("--runs", let number?): runs = number
             case ("--idle", let seconds?): idle = .seconds(seconds)
-            case ("--divergence", let megabytes?): copies.divergence = megabytes
             case ("--database", let megabytes?): copies.database = megabytes
             case ("--backup", let megabytes?): backups.megabytes = megabytes
             default: throw LabError("bench \(Bench.usage), not '\(word)'")
@@ -68,7 +67,7 @@ struct Bench {
     }
 
     private static let usage =
-        "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --divergence MB, --database MB, "
+        "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --database MB, "
         + "--backup MB, and "
         + Part.allCases.map { "--only-\($0)" }.joined(separator: ", ")
 
@@ -90,9 +89,7 @@ struct Bench {
             case .rejoin: try RejoinBench(runs: runs).measure()
             case .switchover: try OutageBench(runs: runs).measureSwitchovers()
             case .boot: try OutageBench(runs: runs).measureBoots()
-            case .copies:
-                try copies.measureRewinds()
-                try copies.measureClones()
+            case .copies: try copies.measureClones()
             case .tls:
                 try commits.measureTLS()
                 try copies.measureTLS()

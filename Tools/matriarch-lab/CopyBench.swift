@@ -1,11 +1,8 @@
 import Glibc
 import Lab
 
-/// The parts of `make bench` in which data is copied: how long a member is away that must be rewound, and a
-/// copy by the agent beside one by Postgres's own program.
+/// A clone by the agent, beside a copy by Postgres's own program.
 struct CopyBench {
-    /// Of writes that the returning member has alone, in MB.
-    var divergence = 100
     /// Of the database that is copied, in MB; benchmarks/README.md has figures for 2048.
     var database = 2048
     var runs = 3
@@ -13,44 +10,6 @@ struct CopyBench {
     private static let patience: Duration = .seconds(600)
     /// Rows of about a kilobyte.
     private static let filler = "repeat('x', 968)"
-
-    // MARK: a rewind
-
-    func measureRewinds() throws {
-        say("\nRejoining by rewind after \(divergence) MB of writes that nobody else has, \(runs) runs:")
-        let herd = try Herd(
-            Herd.Options(settings: ["lease_duration": "2s", "maximum_lag_on_failover": "16GB"]))
-        guard herd.network != nil else {
-            say("  needs root: replication is cut, and nothing else")
-            return try herd.destroy()
-        }
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
-        var times: [Duration] = []
-        for run in 0..<runs { times.append(try measureRewind(herd, "alone\(run)")) }
-        say("  from the start of its agent to a valid replica: \(text(times))")
-        try herd.destroy()
-    }
-
-    private func measureRewind(_ herd: Herd, _ table: String) throws -> Duration {
-        try herd.until(herd.isWhole, within: Self.patience)
-        let old = try herd.primary()
-        try old.cut(.replication)
-        try fill(table, divergence, at: old)
-        try old.losePower()
-        let others = herd.others(than: old)
-        try herd.until(.primary(isNot: old.name), seenBy: others, within: Self.patience)
-        let before = old.log().utf8.count
-        let start = Moment.current
-        try old.returnPower()
-        try herd.until(.replica(old.name), within: Self.patience)
-        let took = Moment.current - start
-        let told = String(decoding: old.log().utf8.dropFirst(before), as: UTF8.self)
-        guard told.contains("rewound to"), !told.contains("cloned from") else {
-            throw LabError("\(old.name) was not rewound:\n\(old.logTail(40))")
-        }
-        return took
-    }
 
     // MARK: a copy
 
