@@ -51,6 +51,7 @@ SETUP = [
     ),
     Stage("build release", f"scripts/build-release {RELEASE}", minutes=30),
 ]
+# Real clusters mostly wait, and can't begin before all is built. So seeds and nemeses do not delay the builds.
 TESTS_BUILT = ("build tests", "tools")
 ALL_BUILT = (*TESTS_BUILT, "build programs")
 
@@ -176,12 +177,18 @@ CHECK = [
 ]
 
 
-def nemesis(name: str, minutes: int, seed: int, flags: str = "") -> Stage:
+def nemesis(
+    name: str,
+    minutes: int,
+    seed: int,
+    flags: str = "",
+    after: tuple[str, ...] = ALL_BUILT,
+) -> Stage:
     history = f".build/test-logs/nemesis-{seed}.jsonl"
     return Stage(
         name,
         f".build/release/matriarch-nemesis --minutes {minutes} --seed {seed} --history {history} {flags}",
-        after=("build programs", "tools"),
+        after=after,
         share=3,
         isolated=True,
         needs_root=True,
@@ -191,7 +198,7 @@ def nemesis(name: str, minutes: int, seed: int, flags: str = "") -> Stage:
 
 def simulator(name: str, first: int, count: int) -> Stage:
     command = f".build/release/matriarch-simulate --seeds {first}..{first + count - 1}"
-    return Stage(name, command, after=("build programs",), share=COMPUTES)
+    return Stage(name, command, after=ALL_BUILT, share=COMPUTES)
 
 
 def on_major(major: int, stage: Stage) -> Stage:
@@ -237,7 +244,7 @@ package = Stage(
 
 TEST = [
     # The same strikes each time, so that a red run can be repeated.
-    nemesis("nemesis", minutes=1, seed=1),
+    nemesis("nemesis", minutes=1, seed=1, after=("build programs", "tools")),
     replace(
         package,
         name="install",
@@ -249,8 +256,7 @@ TEST = [
         replace(stage, after=ALL_BUILT) if stage.tests else stage
         for stage in WITHOUT_CLUSTER
     ),
-    # Real clusters mostly wait, and can't begin before all is built: the seeds do not delay the build.
-    replace(simulator("simulator seeds", first=1, count=40), after=ALL_BUILT),
+    simulator("simulator seeds", first=1, count=40),
 ]
 
 
