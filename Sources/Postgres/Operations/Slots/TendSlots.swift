@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// One round of slot maintenance: physical slots, slot settings and copies of logical slots.
+/// One round of slot maintenance: physical slots, the WAL that they keep, slot settings and copies of logical
+/// slots.
 struct TendSlots {
     let care: SlotCare
 
@@ -29,6 +30,9 @@ struct TendSlots {
             }
             try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
         } catch { failure = error }
+        do { try ForkSegments(wal: context.wal).supply(by: session, until: context.deadline) } catch {
+            failure = failure ?? error
+        }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
         if let failure { throw failure }
     }
