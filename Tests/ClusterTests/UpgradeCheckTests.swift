@@ -83,6 +83,34 @@ extension RealPostgres {
             }
         }
 
+        @Test("A library that only sessions load is an obstacle, and what pg_upgrade loses is named")
+        func librariesAndLosses() throws {
+            let herd = try Arena.makeHerd(nodes: 1)
+            defer { _ = try? herd.destroy() }
+            try herd.start()
+            try herd.until(.writable, within: Arena.patience)
+            let node = herd.nodes[0]
+            let session = try Session(node.database, within: .seconds(10))
+            func preload(_ list: String) throws {
+                for owner in ["system", "role shop in database postgres"] {
+                    try session.run("alter \(owner) set session_preload_libraries = \(list)")
+                }
+            }
+            try session.run("create role shop")
+            try preload("auto_explain, adminpack")
+            expect(
+                try dryRun(on: node), 1, "can't load the session_preload_libraries", "postgresql.auto.conf:",
+                "the role shop in the database postgres sets", #"could not access file "adminpack""#)
+
+            try preload("auto_explain, hstore")
+            try session.run("alter role all set app.key = 'hidden'")
+            try session.run("select pg_create_physical_replication_slot('barman')")
+            try node.createSubscriptions(11)
+            let warned = try dryRun(on: node)
+            expect(warned, 0, "ALTER ROLE ALL sets: app.key\n", "no physical slots: barman\n")
+            #expect(warned.output.contains("there are 11 subscriptions") == (major == "18"), "\(warned)")
+        }
+
         @Test("Adopted data has another first role and no checksums, and its agent dies in a rehearsal")
         func adopted() throws {
             let herd = try Herd.forAdoption(joiners: 0)

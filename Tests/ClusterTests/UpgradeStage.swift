@@ -22,6 +22,16 @@ extension HerdNode {
         return outcome.output
     }
 
+    /// `feed1` and so on, which connect nowhere.
+    func createSubscriptions(_ count: Int) throws {
+        let session = try Session(database, within: .seconds(10))
+        for number in 1...count {
+            try session.run(
+                "create subscription feed\(number) connection '' publication p "
+                    + "with (connect = off, slot_name = none)")
+        }
+    }
+
     var dataVersion: Int? {
         (try? Files.readText(dataDirectory + "/PG_VERSION")).flatMap { Int($0.filter(\.isNumber)) }
     }

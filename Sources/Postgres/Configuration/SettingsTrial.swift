@@ -128,8 +128,7 @@ extension PostgresInstance {
         if libraries.isEmpty || (try? openSession(until: deadline)) == nil { return nil }
         var parameters = localParameters
         for library in libraries {
-            let value = library.value.replacing("\\", with: "\\\\").replacing(" ", with: "\\ ")
-            parameters["options"]? += " -c \(library.name)=\(value)"
+            parameters["options"]? += SessionOptions.setting(library.name, to: library.value)
         }
         do throws(PostgresError) {
             _ = try openSession(with: parameters, until: deadline)

@@ -49,6 +49,11 @@ enum SessionOptions {
             + (version.has(.loginTriggers) ? [("event_triggers", "off")] : [])
     }
 
+    /// The option for a value that may hold spaces and backslashes.
+    static func setting(_ name: String, to value: String) -> String {
+        text(["\(name)=" + value.replacing("\\", with: "\\\\").replacing(" ", with: "\\ ")])
+    }
+
     /// Of two options that set the same name, the later one wins.
     static func text(_ settings: [String]) -> String { settings.map { " -c " + $0 }.joined() }
 }

@@ -80,7 +80,10 @@ public struct UpgradeCheck: Sendable {
         try checkRoom(for: source)
         let new = try ScratchCluster("new", beside: instance, programs: programs, like: source)
         if hasBackups { try checkBackupProgram(for: new.instance) }
-        report.findings += try new.running { try lacks(of: $0, for: source, major) }
+        report.findings += try new.running { session in
+            let lacks = UpgradeLacks(source: source, new: new, session: session)
+            return try lacks.onThisMember() + (rehearses ? lacks.origins(after: instance.version) : [])
+        }
         guard rehearses, report.obstacles.isEmpty else { return }
         try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)
     }
@@ -124,27 +127,5 @@ public struct UpgradeCheck: Sendable {
         let below = diskLimit.map { " below disk_read_only_at (\($0)%)" } ?? ""
         throw PostgresError.refused(
             "the check needs \(needed >> 20) MB in \(parent)", "\(free >> 20) MB are free\(below): make room")
-    }
-
-    /// What the data and this member's settings use, and the new version does not have here.
-    private func lacks(of new: Session, for source: UpgradeSource, _ major: Int) throws -> [Finding] {
-        let deadline = Deadline.after(UpgradeSource.queryTimeout)
-        let available = try new.query("select name from pg_available_extensions", until: deadline)
-        var findings = source.extensions.filter { !available.cells.contains([$0.key]) }
-            .sorted { $0.key < $1.key }.map { name, databases in
-                Finding(
-                    .alarm, "extensions",
-                    "PostgreSQL \(major) lacks the extension \(name), which is used in "
-                        + databases.joined(separator: ", "),
-                    remedy: "install it for PostgreSQL \(major) on this member, or drop it")
-            }
-        for (name, place) in source.settings
-        where try new.query("select current_setting($1, true)", [name], until: deadline).value == nil {
-            findings.append(
-                Finding(
-                    .alarm, "settings", "PostgreSQL \(major) has no setting \(name), which \(place) sets",
-                    remedy: "remove it there; `matriarch config reset \(name)` if the cluster sets it"))
-        }
-        return findings
     }
 }

@@ -17,11 +17,29 @@ struct UpgradeSource {
     let archiveMode: [SettingLine]
     /// The settings of Postgres itself that a file sets, each with its file and line.
     let settings: [(name: String, place: String)]
+    /// The libraries that sessions or the archiver load, each list with the file or the owner that sets it.
+    let libraries: [(setting: String, list: String, place: String)]
+    let subscriptions: Int
     /// What a copy of the schema does not show.
     let objections: [Finding]
     /// The databases that use each extension.
     private(set) var extensions: [String: [String]] = [:]
     private(set) var catalogBytes: UInt64 = 0
+
+    private static let librariesQuestion = """
+        select * from (
+            select lower(name), setting, sourcefile || ':' || sourceline from pg_file_settings where applied
+            union all
+            select lower(split_part(entry, '=', 1)), substr(entry, strpos(entry, '=') + 1),
+                concat_ws(' in ', 'the role ' || rolname, 'the database ' || datname)
+            from pg_db_role_setting left join pg_roles r on r.oid = setrole
+                left join pg_database d on d.oid = setdatabase, unnest(setconfig) entry
+            where setrole <> 0 or setdatabase <> 0
+        ) found (name, list, place)
+        where name in ('session_preload_libraries', 'local_preload_libraries', 'archive_library')
+            and list not in ('', '""')
+        order by place, name
+        """
 
     init(of instance: PostgresInstance) throws {
         let session = try instance.openSession(until: Deadline.after(.seconds(5)))
@@ -38,8 +56,8 @@ struct UpgradeSource {
         neededSettings = try rows(
             """
             select name, setting from pg_settings
-            where name in ('shared_preload_libraries', 'max_locks_per_transaction') or name like '%.%'
-                and source = 'configuration file'
+            where name in ('shared_preload_libraries', 'dynamic_library_path', 'max_locks_per_transaction')
+                or name like '%.%' and source = 'configuration file'
             """
         ).map { SettingLine($0[0], $0[1]) }
         recordedSettings = try rows(
@@ -56,7 +74,9 @@ struct UpgradeSource {
             where name not like '%.%' order by seqno
             """
         ).map { ($0[0], $0[1]) }
-        objections = try Self.objections(by: session)
+        libraries = try rows(Self.librariesQuestion).map { ($0[0], $0[1], $0[2]) }
+        subscriptions = try rows("select subname from pg_subscription").count
+        objections = try UpgradeObjections(session: session).all()
         for name in try rows("select datname from pg_database where datallowconn and datconnlimit <> -2")
             .joined().sorted()
         {
@@ -78,61 +98,7 @@ struct UpgradeSource {
         catalogBytes += size.joined().compactMap { UInt64($0) }.reduce(0, +)
     }
 
-    private static func objections(by session: Session) throws -> [Finding] {
-        func found(_ question: String, _ finding: (String) -> Finding) throws -> [Finding] {
-            let names = try rows(question, by: session).joined().sorted()
-            return names.isEmpty ? [] : [finding(names.joined(separator: ", "))]
-        }
-        let prepared = try found("select gid from pg_prepared_xacts") {
-            Finding(
-                .alarm, "transactions", "pg_upgrade refuses prepared transactions: \($0)",
-                remedy: "commit them or roll them back")
-        }
-        let closed = try found(
-            """
-            select datname from pg_database
-            where datname <> 'template0' and (not datallowconn or datconnlimit = -2)
-            """
-        ) {
-            Finding(
-                .alarm, "databases", "pg_upgrade refuses databases that allow no connections: \($0)",
-                remedy: "allow connections, or drop them")
-        }
-        let barred = try found(
-            "select rolname from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)"
-        ) {
-            Finding(
-                .alarm, "roles", "pg_upgrade must log in as the superuser that initdb made: \($0)",
-                remedy: "give that role LOGIN and SUPERUSER for the upgrade")
-        }
-        if session.version.has(.upgradeKeepsLogicalReplication) {
-            let idle = try found(
-                "select slot_name from pg_replication_slots where slot_type = 'logical' and not active"
-            ) {
-                Finding(
-                    .warning, "slots",
-                    "pg_upgrade fails if a logical slot has changes left at the stop, and these have no "
-                        + "consumer: \($0)",
-                    remedy: "connect their consumers, or drop them")
-            }
-            return prepared + closed + barred + idle
-        }
-        let subscriptions = try found("select subname from pg_subscription") {
-            Finding(
-                .warning, "subscriptions",
-                "pg_upgrade keeps no progress of subscriptions of a version before 17: \($0)",
-                remedy: "let them catch up and stop the publishers' writes first; afterwards enable them and "
-                    + "refresh their publications with copy_data = false")
-        }
-        let slots = try found("select slot_name from pg_replication_slots where slot_type = 'logical'") {
-            Finding(
-                .warning, "slots", "pg_upgrade keeps no logical slots of a version before 17: \($0)",
-                remedy: "let their consumers catch up first, and create the slots again afterwards")
-        }
-        return prepared + closed + barred + subscriptions + slots
-    }
-
-    private static func rows(_ question: String, by session: Session) throws -> [[String]] {
+    static func rows(_ question: String, by session: Session) throws -> [[String]] {
         try session.query(question, until: Deadline.after(queryTimeout)).cells.map { $0.map { $0 ?? "" } }
     }
 }
