@@ -95,6 +95,10 @@ extension RealPostgres {
             try Arena.trial(on: Arena.makeHerd(), once: .counted(2)) { herd, trial in
                 let primary = try herd.primary()
                 let standby = herd.others(than: primary)[0]
+                // A backend that a crash ends while it makes a segment leaves it in /dev/shm, listed nowhere.
+                try Session(standby.database, within: Arena.patience)
+                    .run("alter system set dynamic_shared_memory_type = mmap")
+                try primary.order("restart", standby.name)
                 for node in herd.others(than: standby) { try node.makeDirectory(onVolume: "space") }
                 try Session(primary.database, within: Arena.patience)
                     .run("create tablespace space location '\(primary.volume)/space'")
