@@ -7,7 +7,9 @@ extension RealPostgres {
     @Suite("Many members, many objects", .serialized, .requiresPostgres, .requiresHerd) struct CrowdTests {
         @Test("Fifty members in six regions join and follow through a failover, beside the user's own slots")
         func fifty() throws {
-            let settings = ["lease_duration": "10s"]
+            // All servers share this machine. While there is no primary, each starts ten walreceivers a
+            // second, and the voters must still get their turn.
+            let settings = ["lease_duration": "20s", "tls": "off"]
             var options = Herd.Options(nodes: 3, spares: 47, placement: .loopback, settings: settings)
             options.regions = (0..<50).map { $0 < 3 ? options.region : "far\($0 % 5)" }
             let herd = try Herd(options, programs: Programs(directory: BuiltPrograms.directory))
