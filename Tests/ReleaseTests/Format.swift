@@ -17,6 +17,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "envelope", type: Envelope.self),
         Format(name: "state", type: DurableState.self),
         Format(name: "promise", type: Promise.self),
+        Format(name: "promise-file", type: StateDirectory.PromiseFile.self),
         Format(name: "event", type: LoggedEvent.self),
         Format(name: "event-level", type: EventRecord.Level.self),
         Format(name: "control-request", type: ControlRequest.self),
@@ -37,6 +38,13 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "backup-progress", type: BackupProgress.self),
         Format(name: "restore-mark", type: RestoreMark.self),
         Format(name: "verify-news", type: VerifyNews.self),
+        Format(name: "access-policy", type: AccessPolicy.self),
+        Format(name: "restore-answer", type: RestoreHandler.Answer.self),
+        Format(name: "upgrade-request", type: UpgradeHandler.Request.self),
+        Format(name: "upgrade-answer", type: UpgradeHandler.Answer.self),
+        Format(name: "upgrade-report", type: UpgradeReport.self),
+        Format(name: "parcel-piece", type: ParcelPiece.self),
+        Format(name: "parcel-answer", type: ParcelLink.Answer.self),
         // A later release finishes what a crash has interrupted.
         Format(name: "release-mark", type: ReleaseMark.self),
     ]

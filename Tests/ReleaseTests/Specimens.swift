@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Supervision
 
 /// Values of a type that together show all it can be: each case of each enum that is reachable from it, and
@@ -74,6 +75,7 @@ final class Specimens {
         if type == UInt64.self { return UInt64.max - UInt64(counter) }
         if type == Double.self { return Double(counter) + 0.5 }
         if type == Duration.self { return Duration.milliseconds(20_000 + counter) }
+        if type == Data.self { return Data([0, 255, UInt8(truncatingIfNeeded: counter)]) }
         if type == LSN.self { return LSN(0xA_0500_0000 + UInt64(counter)) }
         if type == [String: String].self { return [Self.madeUp + "key": Self.madeUp + place.field] }
         return ()

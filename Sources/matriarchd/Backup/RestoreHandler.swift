@@ -15,7 +15,7 @@ final class RestoreHandler {
     private static let catchingUp = Duration.seconds(15)
     private static let pollInterval = Duration.milliseconds(200)
 
-    private struct Answer: Codable {
+    struct Answer: Codable {
         var mark: RestoreMark?
         var refusal: String?
 

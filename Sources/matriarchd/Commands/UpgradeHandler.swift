@@ -13,17 +13,28 @@ final class UpgradeHandler {
     /// A member that leaves so many questions in a row unanswered is lost.
     private static let mostSilences = 8
 
-    private struct Request: Codable, Equatable, Sendable {
+    struct Request: Codable, Equatable, Sendable {
         let ticket: String
         let major: Int
         let programs: String?
         /// The member that also rehearses.
         let primary: MemberID
+
+        private enum CodingKeys: String, CodingKey {
+            case ticket = "ticket"
+            case major = "major"
+            case programs = "programs"
+            case primary = "primary"
+        }
     }
 
-    private struct Answer: Codable {
+    struct Answer: Codable {
         /// Nil while the member works, on this request or on an earlier one.
         var report: UpgradeReport?
+
+        private enum CodingKeys: String, CodingKey {
+            case report = "report"
+        }
     }
 
     /// One command's round of the members.

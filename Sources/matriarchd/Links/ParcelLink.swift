@@ -17,9 +17,14 @@ final class ParcelLink: @unchecked Sendable {
         let description: String
     }
 
-    private struct Answer: Codable, Sendable {
+    struct Answer: Codable, Sendable {
         var bytes: Data?
         var error: String?
+
+        private enum CodingKeys: String, CodingKey {
+            case bytes = "bytes"
+            case error = "error"
+        }
     }
 
     private final class Mailbox: Sendable {

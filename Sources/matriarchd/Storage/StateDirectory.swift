@@ -134,7 +134,7 @@ struct StateDirectory {
 
     // MARK: the promise
 
-    private struct PromiseFile: Codable {
+    struct PromiseFile: Codable {
         var boot: String
         /// The promise is nil while none was given; then nothing is known of this boot either.
         var promise: Promise?
