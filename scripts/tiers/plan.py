@@ -12,7 +12,7 @@ from job import ROOT
 from stage import COMPUTES, Split, Stage
 
 # The last release, with which this code must run in one cluster.
-RELEASE = "413b857"
+RELEASE = "485e954"
 # Fresh for each run of the long tier, and printed.
 SEED = int(os.environ.get("SEED") or random.randrange(1_000, 1_000_000_000))
 OTHER_MAJORS = (14, 16, 17, 18)
