@@ -26,6 +26,9 @@ public final class Herd: Sendable {
         /// Gives every node a disk of its own under one and the same path (`HerdNode.volume`), as machines
         /// have it, in a mount namespace; for root.
         public var volumes: Bool
+        /// Gives every node an installation of Postgres of its own, of the older one of two minor versions,
+        /// for `HerdNode.installMinorUpdate`.
+        public var ownPostgres = false
 
         public init(
             nodes: Int = 3, spares: Int = 0, placement: Placement = .best, region: String = "here",
@@ -70,7 +73,8 @@ public final class Herd: Sendable {
                 options, in: claim.directory,
                 HerdNode.Installation(
                     machine: machine, programs: programs, network: network,
-                    volume: options.volumes ? claim.directory + "/volume" : nil, database: options.database))
+                    volume: options.volumes ? claim.directory + "/volume" : nil, database: options.database,
+                    ownPostgresMajor: options.ownPostgres ? try PostgresInstallation.chosen().major : nil))
             (self.programs, self.network) = (programs, network)
             nodes = Array(all.prefix(options.nodes))
             spares = Array(all.dropFirst(options.nodes))
@@ -95,6 +99,7 @@ public final class Herd: Sendable {
             let node = HerdNode(
                 name: name, directory: "\(directory)/\(name)", place: place, installation: installation)
             try node.prepare()
+            if options.ownPostgres { try node.installMinorUpdate(to: .older) }
             let region = index < options.regions.count ? options.regions[index] : options.region
             try node.write(
                 NodeConfiguration(

@@ -12,6 +12,8 @@ public final class HerdNode: Sendable {
         /// Where each node finds its own disk; nil when nodes have none.
         var volume: String?
         var database: String
+        /// Nil when nodes run this machine's Postgres.
+        var ownPostgresMajor: Int?
     }
 
     public let name: String
@@ -33,7 +35,10 @@ public final class HerdNode: Sendable {
     public var address: String { place.address }
     public var eyeAddress: String { place.eyeAddress }
     public var listenAddress: String { place.listenAddress }
-    public var postgresBin: String { installation.machine.postgresBin }
+    public var postgresBin: String {
+        installation.ownPostgresMajor.map { "\(ownPostgresRoot)/usr/lib/postgresql/\($0)/bin" }
+            ?? installation.machine.postgresBin
+    }
     public var dataDirectory: String { directory + "/data" }
     public var stateDirectory: String { directory + "/state" }
     public var runtimeDirectory: String { directory + "/run" }

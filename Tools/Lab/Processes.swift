@@ -104,8 +104,11 @@ public enum Processes {
         return executable.hasPrefix(Claim.prefix) && arguments(pid).contains { $0.contains(below) }
     }
 
-    /// The program that a process runs, as a path.
-    static func executable(_ pid: Int32) -> String { link("/proc/\(pid)/exe") }
+    /// The program that a process runs, as a path, also when that file has been replaced since.
+    static func executable(_ pid: Int32) -> String {
+        let (path, mark) = (link("/proc/\(pid)/exe"), " (deleted)")
+        return path.hasSuffix(mark) ? String(path.dropLast(mark.count)) : path
+    }
 
     private static func link(_ path: String) -> String {
         (try? FileManager.default.destinationOfSymbolicLink(atPath: path)) ?? ""
