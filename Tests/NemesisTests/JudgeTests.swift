@@ -85,15 +85,13 @@ import Testing
         #expect(verdict.excused == excused)
         expect(verdict.complaints, excused == 1 ? "" : "ORDER")
     }
+}
 
-    private func expect(
-        _ complaints: [String], _ wanted: String, sourceLocation: SourceLocation = #_sourceLocation
-    ) {
-        if wanted.isEmpty {
-            #expect(complaints == [], sourceLocation: sourceLocation)
-        } else {
-            #expect(
-                complaints.contains { $0.contains(wanted) }, "\(complaints)", sourceLocation: sourceLocation)
-        }
+/// One of the complaints has these words; with no words, there is no complaint.
+func expect(_ complaints: [String], _ wanted: String, sourceLocation: SourceLocation = #_sourceLocation) {
+    if wanted.isEmpty {
+        #expect(complaints == [], sourceLocation: sourceLocation)
+    } else {
+        #expect(complaints.contains { $0.contains(wanted) }, "\(complaints)", sourceLocation: sourceLocation)
     }
 }

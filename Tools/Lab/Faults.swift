@@ -102,6 +102,19 @@ extension HerdNode {
         try network.heal(port)
     }
 
+    /// Removes the files in /dev/shm that this node's Postgres uses, as logind does when its user logs out.
+    ///
+    /// - Returns: how many there were.
+    @discardableResult
+    public func removeSharedMemory() throws -> Int {
+        var memory = SharedMemory()
+        memory.note(processes)
+        let files = memory.left.files
+        if files.isEmpty { throw LabError("\(name) has no shared memory in /dev/shm") }
+        // One of a parallel query may have gone by itself meanwhile.
+        return files.count { unlink($0) == 0 }
+    }
+
     /// Takes all data and all memory of ever having been a member away.
     public func eraseEverything() throws {
         let manager = FileManager.default

@@ -217,6 +217,13 @@ public final class HerdNode: Sendable {
         try run([programs["matriarch"]] + words, within: limit)
     }
 
+    /// As `command`, for one that reads the node's files where those are on its `volume`.
+    public func commandWithVolume(_ words: [String], within limit: Duration) throws -> Tool.Outcome {
+        try Tool.attempt(
+            place.prefix + withVolume + installation.machine.asPostgres + [programs["matriarch"]] + words
+                + ["--config", configurationPath], within: limit)
+    }
+
     /// Runs one of our programs with this node's configuration, as the Postgres user, to its end.
     public func run(_ words: [String], within limit: Duration = .seconds(60)) throws -> Tool.Outcome {
         try Tool.attempt(

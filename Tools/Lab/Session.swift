@@ -10,6 +10,8 @@ public struct Door: Hashable, Sendable {
     public var user: String
     public var password: String
     public var database: String
+    /// With one, the client insists on TLS and verifies the server's certificate by this file.
+    public var rootCertificate: String?
 
     public init(
         node: String, address: String, port: Int, user: String = "postgres", password: String = "",
@@ -61,7 +63,9 @@ public final class Session {
         let settings: [(String, String)] = [
             (door.address.hasPrefix("/") ? "host" : "hostaddr", door.address), ("port", String(door.port)),
             ("user", door.user),
-            ("password", door.password), ("dbname", door.database), ("sslmode", "disable"),
+            ("password", door.password), ("dbname", door.database),
+            ("sslmode", door.rootCertificate == nil ? "disable" : "verify-ca"),
+            ("sslrootcert", door.rootCertificate ?? ""),
             ("gssencmode", "disable"), ("application_name", "matriarch-lab"), ("tcp_user_timeout", "5000"),
             ("keepalives_idle", "5"), ("keepalives_interval", "2"), ("keepalives_count", "3"),
         ]
@@ -74,6 +78,9 @@ public final class Session {
     }
 
     deinit { PQfinish(connection) }
+
+    /// The server's major version; 0 once the connection has broken.
+    public var major: Int { Int(PQserverVersion(connection)) / 10_000 }
 
     /// The session that is already open, else a new one.
     static func reusing(

@@ -57,7 +57,7 @@ final class Clients: Sendable {
         _ name: String, _ load: any Load, _ session: Session, _ random: inout SeededRandom
     ) -> Bool {
         var deed = Deed(name, .insert)
-        deed.sent = history.now
+        (deed.sent, deed.major) = (history.now, session.major)
         do throws(SessionError) {
             try load.act(session, &deed, &random)
             deed.outcome = .done

@@ -28,6 +28,8 @@ public struct Deed: Hashable, Codable, Sendable {
     public var seen: [Int]?
     /// The node whose Postgres answered the read of a list.
     public var server: String?
+    /// The major version of the Postgres that was asked.
+    public var major: Int?
     public var outcome: Outcome
     /// In microseconds since the history began.
     public var sent: Int

@@ -8,6 +8,7 @@ internal import Synchronization
 final class History: Sendable {
     private struct State {
         var deeds: [Deed] = []
+        var facts: [Fact] = []
         var acknowledgements: [Int] = []
         /// When each client was last told that something is done.
         var lastDone: [String: Int] = [:]
@@ -40,6 +41,15 @@ final class History: Sendable {
 
     func note(_ mark: Mark) { state.withLock { append(mark, &$0) } }
 
+    func note(_ record: Operation.Record) { state.withLock { append(record, &$0) } }
+
+    func note(_ fact: Fact) {
+        state.withLock { state in
+            state.facts.append(fact)
+            append(fact, &state)
+        }
+    }
+
     private func append(_ line: some Encodable, _ state: inout State) {
         do {
             state.text += Array(try JSONEncoder().encode(line)) + [UInt8(ascii: "\n")]
@@ -55,6 +65,7 @@ final class History: Sendable {
     }
 
     var deeds: [Deed] { state.withLock { $0.deeds } }
+    var facts: [Fact] { state.withLock { $0.facts } }
 
     /// - Throws: when a line could not be written.
     func finish() throws {

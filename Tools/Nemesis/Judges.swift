@@ -10,6 +10,16 @@ enum Judges {
         return complaints
     }
 
+    /// A copy that was restored to the latest state has each row that was acknowledged before that began.
+    static func restore(_ deeds: [Deed], began: Int, found: [Int]) -> [String] {
+        let there = Set(found)
+        let lost = deeds.filter { deed in
+            deed.kind == .insert && deed.outcome == .done && deed.answered < began
+                && deed.number.map(there.contains) == false
+        }
+        return cut(lost.map { "LOST: \(told($0)) is not in a copy that was restored after it" })
+    }
+
     /// Acknowledged is there, refused and never asked for is not, and nothing is there twice.
     private static func presence(_ deeds: [Deed], found: [Int], in place: String) -> [String] {
         let there = Set(found)

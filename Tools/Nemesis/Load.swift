@@ -61,8 +61,18 @@ struct InsertLoad: Load {
     }
 
     func judge(_ deeds: [Deed], _ session: Session) throws -> [String] {
-        let rows = try session.run("select number from nemesis_rows", within: .seconds(60))
-        return Judges.inserts(deeds, found: rows.compactMap { $0[0].flatMap { Int($0) } })
+        Judges.inserts(deeds, found: try rows(session))
+    }
+
+    /// - Parameter deeds: of all loads; a run without this one has nothing to look for.
+    func judge(_ deeds: [Deed], restoredFrom began: Int, _ session: Session) throws -> [String] {
+        let own = deeds.filter { $0.client.hasPrefix(name + "-") }
+        return own.isEmpty ? [] : Judges.restore(own, began: began, found: try rows(session))
+    }
+
+    private func rows(_ session: Session) throws -> [Int] {
+        try session.run("select number from nemesis_rows", within: .seconds(60))
+            .compactMap { $0[0].flatMap { Int($0) } }
     }
 }
 

@@ -7,12 +7,14 @@ public final class Nemesis {
         public var minutes = 10.0
         public var seed = UInt64.random(in: 1...9999)
         public var nodes = 3
-        /// Only strikes of these names; all when empty.
+        /// Only strikes and operations of these names; all when empty.
         public var only: Set<String> = []
         /// Only loads of these names; all when empty.
         public var loads: Set<String> = []
         /// Whether the cluster has backups, and is restored in the end.
         public var archives = false
+        /// Whether an operator works between the strikes, and what the cluster says of its health is judged.
+        public var hasOperator = false
         /// Where the history goes.
         public var history = ""
 
@@ -20,6 +22,7 @@ public final class Nemesis {
     }
 
     public static var strikeNames: [String] { Strike.all.map(\.name) }
+    public static var operationNames: [String] { Operation.all.map(\.name) }
     public static var loadNames: [String] { allLoads().map(\.name) }
 
     private static func allLoads() -> [any Load] { [InsertLoad(), AccountLoad(), BatchLoad(), ListLoad()] }
@@ -28,6 +31,12 @@ public final class Nemesis {
     private let scene: Scene
     private let history: History
     private let strikes: [Strike]
+    private let operations: [Operation]
+    /// Nil in a run without one.
+    private let admin: Operator?
+    private var rounds = 0
+    /// How many of `HealthJudge`'s complaints were said when they arose.
+    private var told = 0
     /// Draws strikes and pauses. A strike draws for itself: how often depends on how the herd is.
     private var plan: SeededRandom
     private var refusals = 0
@@ -43,16 +52,21 @@ public final class Nemesis {
     /// Makes the herd; what happens is said line by line.
     public init(_ options: Options) throws {
         self.options = options
-        history = try History(at: options.history)
+        let history = try History(at: options.history)
+        self.history = history
         plan = SeededRandom(seed: options.seed)
-        let scene = try Scene(nodes: options.nodes, archives: options.archives)
-        self.scene = scene
+        let operations = options.hasOperator ? try Operation.possible(in: options) : nil
+        let scene = try Scene(nodes: options.nodes, archives: options.archives, operations: operations)
+        (self.scene, self.operations) = (scene, operations ?? [])
+        admin = scene.files.map { Operator(scene, $0, history) }
         strikes = Strike.all.filter { strike in
             (options.only.isEmpty || options.only.contains(strike.name))
                 && strike.leastNodes <= options.nodes && (scene.hasDisks || !strike.needsDisks)
                 && (options.archives || !strike.needsArchive)
         }
-        if strikes.isEmpty { throw LabError("none of \(options.only.sorted()) can be done here") }
+        if strikes.isEmpty, self.operations.isEmpty {
+            throw LabError("none of \(options.only.sorted()) can be done here")
+        }
         loads = Self.allLoads().filter { options.loads.isEmpty || options.loads.contains($0.name) }
         let readers: [any Load] = loads.compactMap { ($0 as? ListLoad)?.reader }
         clients = Clients(loads + readers, through: scene.herd.entrances, history)
@@ -64,12 +78,15 @@ public final class Nemesis {
             try begin()
             let end = Moment.current + .seconds(options.minutes * 60)
             do {
-                while scene.watch.violations.isEmpty, .current < end { try round() }
+                while scene.watch.violations.isEmpty, .current < end {
+                    if let admin { try round(with: admin) } else { try round() }
+                }
             } catch {
                 // What keeps the herd from coming right may have done worse: it is judged all the same.
                 complaints.append("\(error)")
                 lastWords = whatMembersWaitFor()
                 try scene.mend()
+                try admin?.runErrands()
             }
             stop()
             try judge()
@@ -77,7 +94,9 @@ public final class Nemesis {
             stop()
             complaints.append("\(error)")
         }
-        complaints = scene.watch.violations + complaints
+        complaints =
+            scene.watch.violations + HealthJudge.complaints(history.facts) + (admin?.complaints ?? [])
+            + complaints
         for complaint in complaints { say("WRONG: \(complaint)") }
         if let first = complaints.first {
             say("logs of the nodes: \(try scene.herd.keepLogs())")
@@ -108,15 +127,16 @@ public final class Nemesis {
         for load in loads { try load.prepare(session) }
         try session.run("create table \(SingleWriterWatch.table) (node text not null)")
         try scene.archive?.begin()
+        try admin?.begin(session)
         try clients.start(&plan)
         try scene.watch.start()
         try everybodyIsServed(since: 0)
         try becomeWhole()
         firstGauges = try Gauge.ofPrograms(herd)
         let disks = scene.hasDisks ? "" : ", none of disks: no loop devices here"
-        say(
-            "\(herd.nodes.count) nodes; \(strikes.count) kinds of strikes\(disks); history in \(history.path)"
-        )
+        let kinds = "\(strikes.count) kinds of strikes\(disks)"
+        let more = admin == nil ? "" : "; \(operations.count) operations"
+        say("\(herd.nodes.count) nodes; \(kinds)\(more); history in \(history.path)")
     }
 
     private func stop() {
@@ -148,8 +168,58 @@ public final class Nemesis {
         try comeRight(since: start)
     }
 
+    /// A round of strikes, or one of operations. After either the cluster must be green again by itself.
+    private func round(with admin: Operator) throws {
+        rounds += 1
+        defer { tellFindings() }
+        if operations.isEmpty || (!strikes.isEmpty && plan.chance(0.3)) {
+            try round()
+        } else {
+            try operate(admin)
+        }
+        guard admin.auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
+    }
+
+    /// One operation, at times a second one, an audit, and then often a promised loss or a strike.
+    private func operate(_ admin: Operator) throws {
+        let (start, herd) = (history.now, scene.herd)
+        // A round takes about half a minute, so what is final waits for the second half of the run.
+        let isLate = !options.only.isEmpty || Double(rounds) > options.minutes
+        guard let first = operations.filter({ isLate || !$0.isFinal }).randomElement(using: &plan) else {
+            throw LabError("no operations")
+        }
+        let second = operations.filter(\.mayFollow).randomElement(using: &plan)
+        lastStrike = first.name
+        try admin.perform(first, seed: plan.next())
+        if plan.chance(0.25), !first.standsAlone, let second {
+            admin.auditor.look(on: admin.desk)
+            lastStrike += " and \(second.name)"
+            try admin.perform(second, seed: plan.next())
+        }
+        admin.auditor.audit(
+            beginningOn: admin.desk, isHurried: plan.chance(0.5), awaitsGreen: plan.chance(0.7))
+        switch Int.random(in: 0..<10, using: &plan) {
+        case 0..<6:
+            scene.beginStrike(seed: plan.next())
+            try admin.auditor.inflictLoss(of: scene.victim(), asking: admin.draw(herd.nodes))
+        case 6..<9 where !strikes.isEmpty && !first.standsAlone:
+            strikeAgain()
+            pause(plan.duration(upTo: .seconds(8)))
+        default: break
+        }
+        try comeRight(since: start)
+    }
+
+    /// At once, because the run goes on after them.
+    private func tellFindings() {
+        let found = HealthJudge.complaints(history.facts)
+        for finding in found.dropFirst(told) { say("           FOUND after \(lastStrike): \(finding)") }
+        told = found.count
+    }
+
     private func comeRight(since start: Int) throws {
         try mend()
+        try admin?.runErrands()
         let mended = history.now
         try writesGoOn(while: "nothing is broken any more")
         let writable = Duration.microseconds(history.now - mended)
@@ -178,6 +248,7 @@ public final class Nemesis {
         let at = history.now
         scene.beginStrike(seed: plan.next())
         lastStrike = strike.name
+        defer { _ = admin?.unannounced(strike.name) }
         do {
             let text = try strike.act(scene)
             if strike.killsPostmaster, let victim = scene.drawn.first {
@@ -216,7 +287,8 @@ public final class Nemesis {
 
     private func judge() throws {
         let herd = scene.herd
-        let (judged, excused) = DirtyReads.excuse(history.deeds, after: kills)
+        let survivors = Rollback.survivors(of: history.deeds, after: admin?.rollbacks ?? [])
+        let (judged, excused) = DirtyReads.excuse(survivors, after: kills)
         say("\(excused) dirty reads were excused, after \(kills.count) strikes that killed a postmaster")
         let deeds = Dictionary(grouping: judged) { $0.client.prefix { $0 != "-" } }
         for load in loads {
@@ -240,6 +312,7 @@ public final class Nemesis {
         let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(herd))
         growth.lines.forEach { say($0) }
         complaints += growth.complaints
+        if admin != nil { say(HealthJudge.summary(history.facts)) }
         let view = try herd.primary().view()
         say("term \(view.term), timeline \(view.timeline ?? 0); \(refusals) orders were refused")
     }

@@ -10,6 +10,10 @@ final class Scene {
     let watch: SingleWriterWatch
     /// Nil in a run without backups.
     let archive: Archive?
+    /// Nil in a run without an operator.
+    let files: MemberFiles?
+    /// Whether anything of `Mischief.all` was done.
+    var hasMischief = false
     /// For the strike at hand.
     var random = SeededRandom(seed: 0)
     /// Whom it has drawn, the victim first.
@@ -22,14 +26,21 @@ final class Scene {
     /// Whose memory is gone since all were whole: of a second one only people could know what went with it.
     private var forgetful: String?
 
-    init(nodes: Int, archives: Bool = false) throws {
-        let settings = ["lease_duration": "2s"]
+    /// - Parameter operations: those that the herd must be made for; nil in a run without an operator.
+    init(nodes: Int, archives: Bool = false, operations: [Operation]? = nil) throws {
+        var settings = ["lease_duration": "2s"]
+        let needs = (operations ?? []).map(\.need)
+        if needs.contains(.newerMajor) || needs.contains(.repository) {
+            settings["pgbackrest_program"] = Machine.newestPgBackRest
+        }
         var options = Herd.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
         // Mischief is done to the database postgres.
         options.database = "app"
+        options.ownPostgres = needs.contains(.twoMinors)
         herd = try Herd(options)
         archive = archives ? Archive(herd: herd) : nil
         disks = try HangingDisk.isPossible ? Scene.makeDisks(herd) : [:]
+        files = operations == nil ? nil : try MemberFiles(herd, hasDisks: !disks.isEmpty)
         watch = SingleWriterWatch(at: herd.databaseDoors, isLocal: true)
         // So that this cable can be made long while it is in use.
         try herd.moveAway([herd.nodes[nodes - 1]], by: .zero)
@@ -100,6 +111,11 @@ final class Scene {
             }
         }
         if hasDisks { try node.makeDirectory(onVolume: "state") } else { try node.eraseEverything() }
+        if let files {
+            let others = herd.others(than: node)
+            let primary = primary
+            try files.provide(node, from: others.first { $0 === primary } ?? others[0])
+        }
         // Or the next loss of power would bring the old machine back.
         try disks[node.name]?.flush()
     }
@@ -148,7 +164,7 @@ final class Scene {
         return view
     }
 
-    /// Cables, disks, the repository, stopped and dead programs, a pause.
+    /// Cables, disks, the repository, members' files, stopped and dead programs, a pause.
     func mend() throws {
         try herd.network?.stretchCable(to: .zero)
         try archive?.mend()
@@ -159,6 +175,7 @@ final class Scene {
             try node.heal()
             node.signalEverything(SIGCONT)
         }
+        try files?.mend()
         for node in herd.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
         try herd.until("nobody is paused", within: Scene.limit) {
             // Who has just started does not answer yet.

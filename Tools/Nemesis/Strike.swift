@@ -134,6 +134,7 @@ struct Strike: Sendable {
         guard let primary = scene.primary else { return "there is no primary to do anything in" }
         let session = try Session(primary.database, within: .seconds(10))
         let major = (try session.value("show server_version_num").flatMap { Int($0) } ?? 0) / 10_000
+        scene.hasMischief = true
         let drawn = Mischief.all.filter { $0.since <= major }.shuffled(using: &scene.random).prefix(3)
         return drawn.map { mischief in
             do {

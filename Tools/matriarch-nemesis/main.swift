@@ -4,7 +4,7 @@ import Nemesis
 
 let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
-                             [--history FILE] [--archive]
+                             [--history FILE] [--archive] [--operator]
            matriarch-nemesis soak [--minutes N]
 
     Makes a herd on this machine, breaks it in ever new ways while clients write, and tells whether anything
@@ -14,9 +14,13 @@ let usage = """
       --seed     which strikes in which order; at random
       --nodes    3, or 5 for more kinds of partitions
       --only     of: \(Nemesis.strikeNames.joined(separator: ", "))
+                 and of these, which imply --operator:
+                 \(Nemesis.operationNames.joined(separator: ", "))
       --loads    of: \(Nemesis.loadNames.joined(separator: ", "))
       --history  a new file for all that clients did, a JSON object on each line
       --archive  archives WAL with pgBackRest, and in the end restores and looks for every write there too
+      --operator changes settings, secrets, versions and members between the strikes, and tells whether
+                 `status --check` and `explain` were true
 
     soak runs pgbench with a failover each minute, and tells whether programs or their files grow.
 
@@ -41,6 +45,10 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
             options.archives = true
             continue
         }
+        if name == "--operator" {
+            options.hasOperator = true
+            continue
+        }
         guard let value = rest.popFirst() else { fail("\(name) needs a value; see --help", 64) }
         let isTaken: Bool
         switch name {
@@ -50,7 +58,8 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         case "--nodes": isTaken = take(Int(value).flatMap { [3, 5].contains($0) ? $0 : nil }, &options.nodes)
         case "--only":
             options.only = Set(value.split(separator: ",").map(String.init))
-            isTaken = options.only.isSubset(of: Nemesis.strikeNames)
+            isTaken = options.only.isSubset(of: Nemesis.strikeNames + Nemesis.operationNames)
+            if !options.only.isDisjoint(with: Nemesis.operationNames) { options.hasOperator = true }
         case "--loads":
             options.loads = Set(value.split(separator: ",").map(String.init))
             isTaken = options.loads.isSubset(of: Nemesis.loadNames)

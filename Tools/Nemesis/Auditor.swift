@@ -1,0 +1,210 @@
+internal import FoundationEssentials
+internal import Lab
+
+/// Asks the cluster how it is, tries whether that is true, and notes both for `HealthJudge`.
+final class Auditor {
+    private struct Status: Decodable {
+        struct Member: Decodable {
+            var name: String
+            var ready: Bool?
+        }
+
+        var term: Int
+        var primary: String?
+        var writable: Bool
+        var members: [Member]
+    }
+
+    private struct Explanation: Decodable {
+        struct Loss: Decodable {
+            var lost: [String]
+            var outcome: String
+            var successors: [String]
+            var text: String
+        }
+
+        var primary: String?
+        var nextLosses: [Loss]
+    }
+
+    /// An ordinary role, as applications have.
+    static let role = "shop"
+    private static let password = "herd-shop"
+    /// A new client's patience, for the login and for the write.
+    private static let patience = Duration.seconds(15)
+    /// How long an audit waits for a cluster that mends itself.
+    private static let selfRepair = Duration.seconds(15)
+
+    private let scene: Scene
+    private let history: History
+    private let rootCertificate: String
+    private var herd: Herd { scene.herd }
+
+    /// - Parameter rootCertificate: the file by which new clients verify the server.
+    init(_ scene: Scene, _ history: History, rootCertificate: String) {
+        (self.scene, self.history, self.rootCertificate) = (scene, history, rootCertificate)
+    }
+
+    func prepare(_ session: Session) throws {
+        try session.run(
+            """
+            create role \(Self.role) login password '\(Self.password)' in role pg_monitor;
+            create table nemesis_visits (node text not null); grant insert on nemesis_visits to \(Self.role)
+            """)
+    }
+
+    // MARK: What the cluster says
+
+    /// What `status --check` says against the cluster; nil when it exits with 0.
+    func objection(of node: HerdNode) -> String? { check(node).objection }
+
+    private func check(_ node: HerdNode) -> (objection: String?, status: Status?) {
+        let answer = node.answer(to: ["status", "--check", "--json"], within: .seconds(30))
+        return (answer.refusal, decode(answer.output))
+    }
+
+    /// Nil when the command has printed a refusal instead.
+    private func decode<Value: Decodable>(_ json: String) -> Value? {
+        let decoder = JSONDecoder()
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+        return try? decoder.decode(Value.self, from: Data(json.utf8))
+    }
+
+    // MARK: What clients find
+
+    private func login(through node: HerdNode) throws(SessionError) -> Session {
+        var door = node.entrance
+        (door.user, door.password, door.rootCertificate) = (Self.role, Self.password, rootCertificate)
+        return try Session(door, within: Self.patience)
+    }
+
+    /// A new login over TLS through each node, and a write that loads a library.
+    private func failuresOfNewClients(through nodes: [HerdNode]) -> [String] {
+        nodes.compactMap { node in
+            let write = "do $$ begin insert into nemesis_visits values ('\(node.name)'); end $$"
+            do {
+                try login(through: node).run(write, within: Self.patience)
+                return nil
+            } catch { return "through \(node.name): \(error)" }
+        }
+    }
+
+    private func hasSynchronousStandby(through node: HerdNode) -> Bool {
+        let question =
+            "select count(*) > 0 from pg_stat_replication "
+            + "where state = 'streaming' and sync_state in ('sync', 'quorum')"
+        return (try? login(through: node).value(question)) == "t"
+    }
+
+    // MARK: Audits
+
+    /// - Returns: whether the node says that all is well.
+    @discardableResult
+    func look(on node: HerdNode) -> Bool {
+        let at = history.now
+        let before = check(node)
+        var look = Fact.Look(node: node.name, at: at, isGreen: before.objection == nil)
+        if look.isGreen { look.failures = failuresOfNewClients(through: herd.nodes) }
+        if !look.failures.isEmpty, let after = check(node).status {
+            look.wasOvertaken = after.term != before.status?.term || after.primary != before.status?.primary
+        }
+        history.note(.look(look))
+        return look.isGreen
+    }
+
+    /// Looks at once, and on one node after the other until the cluster must have noticed every change.
+    ///
+    /// - Parameters:
+    ///   - isHurried: has the members check at once, instead of waiting until they do so by themselves.
+    ///   - awaitsGreen: goes on for a while if the cluster is not green.
+    func audit(beginningOn first: HerdNode, isHurried: Bool, awaitsGreen: Bool) {
+        look(on: first)
+        if isHurried, history.now < HealthJudge.endOfGrace(history.facts) {
+            let began = history.now
+            // A failed check is exit code 1; a release without the command has another.
+            let status = first.answer(to: ["checks", "--now"], within: .seconds(60)).status
+            if status == 0 || status == 1 { history.note(.checked(began: began)) }
+        }
+        let graceEnds = HealthJudge.endOfGrace(history.facts)
+        let end = Moment.current + .microseconds(max(0, graceEnds - history.now)) + Self.selfRepair
+        while true {
+            let counts = history.now >= graceEnds
+            let isGreen = herd.nodes.map { look(on: $0) }.allSatisfy { $0 }
+            if counts, isGreen || !awaitsGreen || .current > end { return }
+            pause(.seconds(1))
+        }
+    }
+
+    /// Takes a machine's power if `explain` says that writes go on without it, and waits for that.
+    ///
+    /// A cluster that is not green is taken at its word only if it calls the remaining primary ready.
+    func inflictLoss(of victim: HerdNode, asking node: HerdNode) throws {
+        let at = history.now
+        let explanation: Explanation? = decode(
+            node.answer(to: ["explain", "--json"], within: .seconds(30)).output)
+        let (objection, status) = check(node)
+        let promise = explanation?.nextLosses.first { $0.lost.contains(victim.name) }
+        let heir = promise?.successors.first ?? explanation?.primary
+        guard let promise, promise.outcome != "writes_stop",
+            objection == nil || status?.members.first(where: { $0.name == heir })?.ready == true
+        else {
+            say("           the loss of \(victim.name) is not promised: \(objection ?? promise?.text ?? "")")
+            return
+        }
+        history.note(Mark(mark: "power", at: history.now, nodes: [victim.name], what: promise.text))
+        say("           \(scene.called(victim)) loses its power: \(promise.text)")
+        try scene.losePower(of: victim)
+        var loss = Fact.Loss(node: victim.name, at: at, promise: promise.text, wasGreen: objection == nil)
+        let others = herd.others(than: victim)
+        wait {
+            loss.failures = failuresOfNewClients(through: others)
+            loss.hasSynchronousStandby = loss.failures.isEmpty && hasSynchronousStandby(through: others[0])
+            return loss.hasSynchronousStandby || (loss.failures.isEmpty && !loss.wasGreen)
+        }
+        history.note(.loss(loss))
+    }
+
+    /// Waits until every node says that all is well, and new clients agree.
+    ///
+    /// - Returns: whether that has happened.
+    func awaitRecovery() -> Bool {
+        var failures: [String] = []
+        wait {
+            failures = herd.nodes.compactMap { node in objection(of: node).map { "\(node.name) says: \($0)" }
+            }
+            if failures.isEmpty { failures = failuresOfNewClients(through: herd.nodes) }
+            return failures.isEmpty
+        }
+        history.note(.recovery(Fact.Recovery(at: history.now, failures: failures)))
+        return failures.isEmpty
+    }
+
+    private func wait(until holds: () -> Bool) {
+        let end = Moment.current + Scene.limit
+        while !holds(), .current < end { pause(.milliseconds(500)) }
+    }
+}
+
+extension HerdNode {
+    /// How a command has ended.
+    struct Answer {
+        /// Nil when it did not end in time.
+        var status: Int32?
+        var output = ""
+        /// Nil for exit code 0.
+        var refusal: String?
+    }
+
+    /// Runs `matriarch` on this node's machine.
+    func answer(to words: [String], within limit: Duration) -> Answer {
+        do {
+            let outcome = try commandWithVolume(words, within: limit)
+            let said = (outcome.error.isEmpty ? outcome.output : outcome.error)
+                .split(whereSeparator: \.isNewline).suffix(4).joined(separator: " | ")
+            let refusal = outcome.status == 0 ? nil : "exit code \(outcome.status): \(said.prefix(600))"
+            return Answer(status: outcome.status, output: outcome.output, refusal: refusal)
+        } catch {
+            return Answer(refusal: "\(error)")
+        }
+    }
+}

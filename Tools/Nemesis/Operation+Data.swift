@@ -1,0 +1,92 @@
+internal import Lab
+
+/// Backups, and new versions of Postgres.
+extension Operation {
+    static let newMajor = 18
+
+    static let backups = [
+        Operation(name: "backup", need: .repository) { admin in
+            admin.takeBackup(admin.hasBackup ? admin.draw(["full", "diff", "incr"]) : "full")
+        },
+        Operation(name: "restore-test", need: .repository) { admin in
+            let before = admin.hasBackup ? "" : admin.takeBackup("full") + "; "
+            return before + "\(admin.order(["backup", "verify"]))"
+        },
+        Operation(name: "restore", need: .repository) { admin in
+            let before = admin.hasBackup ? "" : admin.takeBackup("full") + "; "
+            return before + (try admin.restore())
+        },
+    ]
+
+    static let versions = [
+        Operation(name: "minor-update", need: .twoMinors) { admin in
+            if let major = admin.upgradedTo { return "there is none of PostgreSQL \(major)" }
+            let nodes = admin.chance(0.6) ? admin.herd.nodes : [admin.scene.victim()]
+            // Where there is nothing left to update, the update is taken back.
+            let minor: PostgresMinor = admin.updated.isSuperset(of: nodes.map(\.name)) ? .older : .newer
+            for node in nodes {
+                try node.installMinorUpdate(to: minor)
+                if minor == .newer {
+                    admin.updated.insert(node.name)
+                } else {
+                    admin.updated.remove(node.name)
+                }
+            }
+            let names = nodes.map(admin.scene.called).joined(separator: " ")
+            let text = admin.unannounced("\(try minor.version()) is installed on \(names)")
+            return admin.chance(0.3) ? "\(text); \(admin.order(["restart", "--rolling"]))" : text
+        },
+        Operation(name: "major-upgrade", need: .newerMajor, standsAlone: true, isFinal: true) { admin in
+            try admin.upgrade(then: "finish") { admin.upgradedTo = newMajor }
+        },
+        Operation(name: "major-rollback", need: .newerMajor, standsAlone: true) { admin in
+            let began = admin.history.now
+            return try admin.upgrade(then: "rollback") {
+                admin.rollbacks.append(Rollback(major: newMajor, began: began, ended: admin.history.now))
+            }
+        },
+    ]
+}
+
+extension Operator {
+    fileprivate func takeBackup(_ type: String) -> String {
+        if !hasRepository {
+            let result = order(["backup", "configure", "--repository", herd.repository] + Herd.noSchedule)
+            guard result.isDone else { return "\(result)" }
+            hasRepository = true
+        }
+        let result = order(["backup", "create", "--type", type])
+        if result.isDone { hasBackup = true }
+        return "\(result)"
+    }
+
+    /// Restores the latest state beside a member, and looks there for each row that was acknowledged before.
+    fileprivate func restore() throws -> String {
+        let (copy, began) = (try RestoredPostgres(beside: desk), history.now)
+        let result = order(copy.words(to: "--latest"))
+        if result.isDone {
+            let session = try Session(copy.door, within: .seconds(30))
+            let deeds = Rollback.survivors(of: history.deeds, after: rollbacks)
+            complaints += try InsertLoad().judge(deeds, restoredFrom: began, session)
+        }
+        try copy.remove()
+        return "\(result)"
+    }
+
+    /// Upgrades, and leaves the last step to the mending, so that the audit meets a cluster with a reserve.
+    fileprivate func upgrade(then ending: String, whenDone: @escaping () -> Void) throws -> String {
+        if let upgradedTo { return "the cluster runs PostgreSQL \(upgradedTo) already" }
+        let programs = try PostgresInstallation.installed(Operation.newMajor).bin
+        let words = ["upgrade", "--to", String(Operation.newMajor), "--bin-directory", programs]
+        // What `inside-postgres` has left may be a true obstacle.
+        if scene.hasMischief, let no = desk.answer(to: words + ["--dry-run"], within: Self.patience).refusal {
+            return "the rehearsal has failed: \(no)"
+        }
+        let result = order(words + ["--yes"])
+        if result.isDone {
+            hasBackup = false
+            errands.append(Errand(words: ["upgrade", ending, "--yes"], whenDone: whenDone))
+        }
+        return "\(result)"
+    }
+}
