@@ -17,7 +17,7 @@ import Testing
     private func loss(at seconds: Int = 30, wasGreen: Bool = true, writes: Bool, hasStandby: Bool) -> Fact {
         .loss(
             Fact.Loss(
-                node: "pg1", at: seconds * Self.second, promise: "pg2 takes over", wasGreen: wasGreen,
+                node: "pg1", at: seconds * Self.second, promise: "pg2 takes over", owesStandby: wasGreen,
                 failures: writes ? [] : ["refused"], hasSynchronousStandby: hasStandby))
     }
 

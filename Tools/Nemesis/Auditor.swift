@@ -80,13 +80,19 @@ final class Auditor {
 
     /// A new login over TLS through each node, and a write that loads a library.
     private func failuresOfNewClients(through nodes: [HerdNode]) -> [String] {
-        nodes.compactMap { node in
+        var failures: [String: [String]] = [:]
+        for node in nodes {
             let write = "do $$ begin insert into nemesis_visits values ('\(node.name)'); end $$"
-            do {
-                try login(through: node).run(write, within: Self.patience)
-                return nil
-            } catch { return "through \(node.name): \(error)" }
+            do { try login(through: node).run(write, within: Self.patience) } catch {
+                failures["\(error)", default: []].append(node.name)
+            }
         }
+        return failures.map { "through \($1.joined(separator: ", ")): \($0)" }.sorted()
+    }
+
+    /// A machine that was removed, or has not joined yet, is no way in.
+    private func members(in status: Status?) -> [HerdNode] {
+        herd.nodes.filter { node in status?.members.contains { $0.name == node.name } ?? true }
     }
 
     private func hasSynchronousStandby(through node: HerdNode) -> Bool {
@@ -104,7 +110,7 @@ final class Auditor {
         let at = history.now
         let before = check(node)
         var look = Fact.Look(node: node.name, at: at, isGreen: before.objection == nil)
-        if look.isGreen { look.failures = failuresOfNewClients(through: herd.nodes) }
+        if look.isGreen { look.failures = failuresOfNewClients(through: members(in: before.status)) }
         if !look.failures.isEmpty, let after = check(node).status {
             look.wasOvertaken = after.term != before.status?.term || after.primary != before.status?.primary
         }
@@ -154,12 +160,15 @@ final class Auditor {
         history.note(Mark(mark: "power", at: history.now, nodes: [victim.name], what: promise.text))
         say("           \(scene.called(victim)) loses its power: \(promise.text)")
         try scene.losePower(of: victim)
-        var loss = Fact.Loss(node: victim.name, at: at, promise: promise.text, wasGreen: objection == nil)
-        let others = herd.others(than: victim)
+        let others = members(in: status).filter { $0 !== victim }
+        var loss = Fact.Loss(
+            node: victim.name, at: at, promise: promise.text,
+            owesStandby: objection == nil && others.count > 1)
         wait {
             loss.failures = failuresOfNewClients(through: others)
-            loss.hasSynchronousStandby = loss.failures.isEmpty && hasSynchronousStandby(through: others[0])
-            return loss.hasSynchronousStandby || (loss.failures.isEmpty && !loss.wasGreen)
+            loss.hasSynchronousStandby =
+                loss.failures.isEmpty && others.contains(where: hasSynchronousStandby)
+            return loss.hasSynchronousStandby || (loss.failures.isEmpty && !loss.owesStandby)
         }
         history.note(.loss(loss))
     }

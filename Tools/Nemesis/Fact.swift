@@ -40,7 +40,8 @@ enum Fact: Codable, Sendable {
         /// When `explain` was asked.
         var at: Int
         var promise: String
-        var wasGreen: Bool
+        /// Whether the cluster was green, and has two members left.
+        var owesStandby: Bool
         /// Why new clients still could not write when the time was up.
         var failures: [String] = []
         var hasSynchronousStandby = false

@@ -80,7 +80,7 @@ enum HealthJudge {
         if !loss.failures.isEmpty {
             return ["NOT BORNE: \(promise), and a new client could not write: \(told(loss.failures))"]
         }
-        guard loss.wasGreen, !loss.hasSynchronousStandby else { return [] }
+        guard loss.owesStandby, !loss.hasSynchronousStandby else { return [] }
         return ["ONE COPY: \(promise), and no synchronous standby followed"]
     }
 

@@ -183,8 +183,8 @@ public final class Nemesis {
     /// One operation, at times a second one, an audit, and then often a promised loss or a strike.
     private func operate(_ admin: Operator) throws {
         let (start, herd) = (history.now, scene.herd)
-        // A round takes about half a minute, so what is final waits for the second half of the run.
-        let isLate = !options.only.isEmpty || Double(rounds) > options.minutes
+        // A round takes some fifteen seconds, so what is final waits for the second half of the run.
+        let isLate = !options.only.isEmpty || Double(rounds) > 2 * options.minutes
         guard let first = operations.filter({ isLate || !$0.isFinal }).randomElement(using: &plan) else {
             throw LabError("no operations")
         }

@@ -91,7 +91,7 @@ struct Operation: Sendable {
             let said = steps.map(\.description)
             guard steps.allSatisfy(\.isDone) else { return said.joined(separator: "; ") }
             try admin.scene.replace(node)
-            try node.start()
+            try node.returnPower()
             let text = admin.unannounced("an empty machine takes the place of \(node.name)")
             return (said + [text]).joined(separator: "; ")
         },
