@@ -1,4 +1,5 @@
 import Lab
+import Platform
 import TestSupport
 import Testing
 
@@ -37,23 +38,25 @@ extension RealPostgres {
                 let primary = try herd.primary()
                 let (first, second) = (herd.others(than: primary)[0], herd.others(than: primary)[1])
                 let untouched = try [primary, second].map { try $0.process(.postmaster) }
-                try primary.order("config", "set", "shared_buffers=4000GB", "work_mem=5MB")
+                let (name, library) = ("shared_preload_libraries", try herd.ownLibrary("removed"))
+                try primary.order("config", "set", "\(name)=\(library)", "work_mem=5MB")
+                try Files.removeDurably(library)
                 try herd.until("it waits for a restart") {
                     try primary.view().members.allSatisfy(\.pendingRestart)
                 }
                 let rolled = try primary.command(["restart", "--rolling"], within: .seconds(180))
                 #expect(
                     rolled.status == 1 && rolled.error.contains("stops at \(first.name)"), "\(rolled.error)")
-                #expect(rolled.error.contains("shared_buffers") && rolled.error.contains("shared memory"))
+                #expect(rolled.error.contains(name) && rolled.error.contains("could not access file"))
                 #expect(untouched.allSatisfy(Processes.isAlive))
                 try herd.until("the other setting is in force again", within: Arena.patience) {
                     try Session(first.database, within: Arena.patience).value("show work_mem") == "5MB"
                 }
                 let line = try #require(try first.view().member(first.name))
-                #expect(!line.pendingRestart && line.reason?.contains("config reset shared_buffers`") == true)
+                #expect(!line.pendingRestart && line.reason?.contains("config reset \(name)`") == true)
                 #expect(try primary.order("events").output.contains("settings-refused"))
 
-                try primary.order("config", "reset", "shared_buffers", "work_mem")
+                try primary.order("config", "reset", name, "work_mem")
                 try herd.until("nothing is wrong any more", within: Arena.patience) {
                     try primary.view().members.allSatisfy { $0.reason == nil && !$0.pendingRestart }
                 }

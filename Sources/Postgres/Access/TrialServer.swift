@@ -1,138 +1,126 @@
 internal import Glibc
 internal import Platform
 
-/// Has this member's own `postgres` load access rules, without their coming into force anywhere.
+/// A postmaster of this member's own `postgres` that has no data, so that Postgres itself judges files before
+/// they come into force (docs/internals/postgres.md: Trial servers).
 ///
-/// The postmaster gets a directory with a copy of pg_control and no data. It loads pg_hba and pg_ident, and
-/// exits when its startup process finds no WAL. That works whether or not the member's Postgres runs.
+/// Its directory has a copy of pg_control. The postmaster does all that it does at a start, and its startup
+/// process then waits for ever. That works whether or not the member's Postgres runs.
 struct TrialServer {
-    enum Outcome: Equatable {
-        case loaded
-        case refused(AccessError)
-        /// The server did not get as far as the rules.
-        case unknown(String)
+    let instance: PostgresInstance
+    /// For all starts together. Postgres looks up the names of RADIUS servers when it loads the rules.
+    let deadline: Int64
+
+    /// What a trial server has written, and how it ended if it did not come up.
+    struct Run {
+        let serverLog: String
+        let failure: ChildProcess.Exit?
     }
 
-    private let instance: PostgresInstance
-    /// For all starts together. Postgres looks up the names of RADIUS servers when it loads the rules.
-    private let deadline = Deadline.after(.seconds(8))
-
-    /// Each message begins with the kind of its process and its SQLSTATE.
-    private static let settings = [
-        ("listen_addresses", ""), ("unix_socket_directories", "."), ("shared_buffers", "1MB"),
-        ("max_connections", "10"), ("huge_pages", "off"), ("log_line_prefix", "%b %e "), ("lc_messages", "C"),
+    /// Each message begins with the kind of its process and its SQLSTATE, and none goes to the server log.
+    static let logging = [
+        ("logging_collector", "off"), ("log_destination", "stderr"), ("log_line_prefix", "%b %e "),
+        ("log_min_messages", "warning"), ("log_error_verbosity", "default"), ("lc_messages", "C"),
+    ]
+    /// The trial server takes little memory, and starts no worker of an extension.
+    static let smallness = [
+        ("shared_buffers", "1MB"), ("wal_buffers", "64kB"), ("huge_pages", "off"),
+        ("min_dynamic_shared_memory", "0"), ("max_worker_processes", "0"),
+        ("max_locks_per_transaction", "10"),
+        ("max_pred_locks_per_transaction", "10"),
+    ]
+    private static let isolation = [
+        ("listen_addresses", ""), ("unix_socket_directories", "."), ("fsync", "off"),
     ]
 
-    init(_ instance: PostgresInstance) { self.instance = instance }
+    /// The trial server must not speak to systemd in the agent's name.
+    static var environment: [String: String] {
+        PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
+    }
 
-    func load(_ client: ClientRules) -> Outcome {
+    init(_ instance: PostgresInstance, within time: Duration = .seconds(8)) {
+        (self.instance, deadline) = (instance, Deadline.after(time))
+    }
+
+    /// Makes the directory of a trial server, and removes it afterwards.
+    func inDirectory<Result>(_ body: (String) throws -> Result) throws -> Result {
         var template = Array(
-            (instance.runtimeDirectory + "/access-trial." + String(repeating: "X", count: 6)).utf8CString)
+            (instance.runtimeDirectory + "/trial." + String(repeating: "X", count: 6)).utf8CString)
         guard
             let directory = template.withUnsafeMutableBufferPointer({ buffer in
                 buffer.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
             })
-        else {
-            return .unknown("\(SystemError(call: "mkdtemp", code: errno, detail: instance.runtimeDirectory))")
-        }
+        else { throw SystemError(call: "mkdtemp", code: errno, detail: instance.runtimeDirectory) }
         defer {
             do { try Files.removeTree(directory) } catch {
-                Log.warning("the directory of a trial of access rules is left", [("error", "\(error)")])
+                Log.warning("the directory of a trial server is left", [("error", "\(error)")])
             }
         }
-        do {
-            try prepare(directory, client)
-            return try firstError(client, in: directory).map(Outcome.refused) ?? .loaded
-        } catch {
-            Log.warning("the access rules could not be tried", [("error", "\(error)")])
-            return .unknown("\(error)")
+        for name in PostgresFiles.directories + ["pg_wal/archive_status"] {
+            try Files.makeDirectory("\(directory)/\(name)")
+        }
+        for name in ["PG_VERSION", "global/pg_control"] {
+            try Files.overwrite("\(directory)/\(name)", try steadyBytes(of: instance.data(name)))
+        }
+        // The startup process opens this file before it looks for WAL, and nobody ever writes to it.
+        let label = directory + "/backup_label"
+        try system("mkfifo", label) { mkfifo(label, 0o600) }
+        return try body(directory)
+    }
+
+    /// A read of pg_control may see half of a write.
+    private func steadyBytes(of path: String) throws(SystemError) -> [UInt8] {
+        var bytes = try Files.readAll(path, limit: 1 << 16)
+        while true {
+            let again = try Files.readAll(path, limit: 1 << 16)
+            if again == bytes { return bytes }
+            bytes = again
         }
     }
 
-    private func prepare(_ directory: String, _ client: ClientRules) throws {
-        for name in ["global", "pg_notify"] { try Files.makeDirectory("\(directory)/\(name)") }
-        for name in ["PG_VERSION", "global/pg_control"] {
-            try Files.overwrite(
-                "\(directory)/\(name)", try Files.readAll(instance.data(name), limit: 1 << 16))
+    /// The arguments of a trial server. Of two settings of one name the later one wins.
+    func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
+        let place = [("data_directory", directory), ("external_pid_file", directory + "/external.pid")]
+        // PostgreSQL 14 empties this directory at a start.
+        let statistics = instance.version.major < 15 ? [("stats_temp_directory", "pg_stat_tmp")] : []
+        return ["-D", directory]
+            + ManagedSettings.asArguments(Self.logging + Self.isolation + settings + place + statistics)
+    }
+
+    /// Starts a trial server and ends it again.
+    ///
+    /// - Parameter visit: runs while the server is up. It refuses every login with `cannotConnectNow`.
+    func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws -> Run {
+        if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "the trial server") }
+        let server = try ChildProcess.spawn(
+            executable: instance.program("postgres"),
+            arguments: arguments(in: directory, Self.smallness + settings), environment: Self.environment,
+            standardOutput: .capture(limit: 1 << 10), standardError: .capture(limit: 1 << 20),
+            deathSignal: SIGQUIT)
+        func isUp() -> Bool {
+            server.captured(.error).split(separator: "\n").contains { $0.hasPrefix("startup ") }
         }
-        var settings = Self.settings
-        // Postgres checks a rule's validator against this setting.
-        if instance.version.major >= 18, client.rules.contains(where: { $0.method == "oauth" }) {
-            let name = "oauth_validator_libraries"
-            settings.append((name, try setting(name)))
+        var exit: ChildProcess.Exit?
+        while exit == nil, !isUp(), !Deadline.isPast(deadline) {
+            exit = server.wait(until: Deadline.after(.milliseconds(10)))
         }
-        try Files.replace(
-            directory + "/postgresql.conf",
-            AccessRules.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
+        let cameUp = isUp()
+        if exit == nil {
+            if cameUp { visit() }
+            // After this signal the postmaster still removes its shared memory.
+            try server.signal(SIGQUIT)
+            if server.wait(until: Deadline.after(.seconds(cameUp ? 6 : 1))) == nil {
+                if kill(-server.pid, SIGKILL) != 0 { try server.signal(SIGKILL) }
+                _ = server.wait()
+            }
+            guard cameUp else { throw PostgresError(.timedOut, "the trial server") }
+        }
+        return Run(serverLog: server.captured(.error), failure: cameUp ? nil : exit)
     }
 
     /// The value that the member's configuration files give a setting.
     func setting(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + ManagedSettings(instance: instance).arguments
         return try instance.run("postgres", arguments + ["-C", name], limit: 3).filter { !$0.isNewline }
-    }
-
-    /// Not every message of Postgres names its line, so the line is found by bisection.
-    private func firstError(_ client: ClientRules, in directory: String) throws -> AccessError? {
-        let (hba, ident) = (client.hbaLines, client.identLines)
-        func complaint(aboutFirst count: Int) throws -> String? {
-            // Postgres refuses a pg_hba without rules.
-            try Files.replace(
-                directory + "/pg_hba.conf", AccessRules.text(["local all all reject"] + hba.prefix(count)))
-            try Files.replace(
-                directory + "/pg_ident.conf", AccessRules.text(Array(ident.prefix(max(0, count - hba.count))))
-            )
-            return try start(in: directory)
-        }
-        var (good, bad) = (0, hba.count + ident.count)
-        guard var message = try complaint(aboutFirst: bad) else { return nil }
-        while bad - good > 1 {
-            let middle = (good + bad) / 2
-            // The rules are known to be wrong, whether or not there is time to find the line.
-            let found: String?
-            do { found = try complaint(aboutFirst: middle) } catch {
-                return AccessError(Self.withoutValues(message))
-            }
-            if let found { (bad, message) = (middle, found) } else { good = middle }
-        }
-        if bad > hba.count {
-            return AccessError(line: client.maps[bad - hba.count - 1].number, message).inIdent
-        }
-        let rule = client.rules[bad - 1]
-        let mayTell = !rule.options.contains { $0.isSecret || $0.name == "ldapurl" }
-        return AccessError(line: rule.line.number, mayTell ? message : Self.withoutValues(message))
-    }
-
-    /// Hides all that a message quotes, but for the names of methods and options.
-    private static func withoutValues(_ message: String) -> String {
-        let parts = message.split(separator: "\"", omittingEmptySubsequences: false)
-        let isHarmless = parts.indices.allSatisfy { index in
-            index.isMultiple(of: 2) || parts[index].wholeMatch(of: #/(ldap|radius|client)[a-z]*|map/#) != nil
-        }
-        return isHarmless ? message : "\(parts[0])\"…\"\(parts.count > 2 ? parts[parts.count - 1] : "")"
-    }
-
-    /// - Returns: the first complaint about the two files; nil when both were loaded.
-    private func start(in directory: String) throws -> String? {
-        if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "the trial server") }
-        // The trial server must not speak to systemd in the agent's name.
-        let environment = PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
-        let (exit, _, serverLog) = try ChildProcess.run(
-            instance.program("postgres"), ["-D", directory], environment: environment,
-            until: deadline, captureLimit: 1 << 20)
-        let lines = serverLog.split(separator: "\n")
-        let isLoaded = lines.contains { $0.hasPrefix("startup ") }
-        guard isLoaded || lines.contains(where: { $0.contains("FATAL:  could not load") }) else {
-            let fatal = lines.first { $0.contains("FATAL:") }.map {
-                PostgresInstance.complaint(in: String($0))
-            }
-            throw PostgresError.refused("the trial server", fatal ?? "\(exit)")
-        }
-        // The trial server has no certificate, and Postgres loads a `hostssl` line all the same.
-        let complaint = lines.lazy.compactMap {
-            $0.wholeMatch(of: #/postmaster (?:F0000|2201B) LOG:  (.*)/#)?.1
-        }
-        .first { !$0.contains("SSL is disabled") }
-        return complaint.map(String.init) ?? (isLoaded ? nil : "Postgres can't load the rule")
     }
 }

@@ -36,10 +36,12 @@ struct ManagedSettings {
     }
 
     /// What a restart is needed for, and what no file may override: arguments of the postmaster.
+    var commandLine: [(String, String)] {
+        get throws(SystemError) { try withKept(Self.fixed.map { ($0.key, $0.value(instance)) }) }
+    }
+
     var arguments: [String] {
-        get throws(SystemError) {
-            Self.asArguments(try withKept(Self.fixed.map { ($0.key, $0.value(instance)) }))
-        }
+        get throws(SystemError) { Self.asArguments(try commandLine) }
     }
 
     /// The managed settings that adopted data may bring values for.

@@ -68,8 +68,13 @@ struct SettingLine {
 
     /// The lines with what they include in place, in the order in which Postgres reads them.
     ///
-    /// - Parameter path: the file that relative names are resolved against.
-    static func flattened(_ lines: [SettingLine], of path: String, depth: Int = 0) throws -> [SettingLine] {
+    /// - Parameters:
+    ///   - path: the file that relative names are resolved against.
+    ///   - read: gives the lines of an included file.
+    static func flattened(
+        _ lines: [SettingLine], of path: String, depth: Int = 0,
+        read: (String) throws -> [SettingLine] = { try SettingLine.all(in: $0) }
+    ) throws -> [SettingLine] {
         guard depth <= mostDepth else {
             throw PostgresError.refused(path, "files may include each other at most \(mostDepth) deep")
         }
@@ -78,7 +83,7 @@ struct SettingLine {
             return try [line.commentedOut]
                 + files.flatMap { file in
                     try [SettingLine(comment: "From \(file):")]
-                        + flattened(all(in: file), of: file, depth: depth + 1)
+                        + flattened(read(file), of: file, depth: depth + 1, read: read)
                         + [SettingLine(comment: "End of \(file).")]
                 }
         }

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Platform
 public import Supervision
 
@@ -13,12 +12,15 @@ public struct SettingsTrial: Hashable, Codable, Sendable {
     public var overruled: [String] = []
     /// Names that Postgres does not know here.
     public var unknown: [String] = []
+    /// Why no trial server could judge the settings.
+    public var obstacle: String?
 
     private enum CodingKeys: String, CodingKey {
         case objection = "objection"
         case needRestart = "needRestart"
         case overruled = "overruled"
         case unknown = "unknown"
+        case obstacle = "obstacle"
     }
 
     public init() {}
@@ -28,14 +30,15 @@ extension PostgresInstance {
     /// Files and directories that Postgres is found by.
     private static let placement: Set = ["config_file", "data_directory", "external_pid_file"]
     private static let sessionLibraries = ["session_preload_libraries", "local_preload_libraries"]
-    private static let libraries = ["shared_preload_libraries"] + sessionLibraries
+    /// What a login can fail with.
+    private static let ofLogins = sessionLibraries + ["dynamic_library_path", "client_encoding"]
 
     /// - Parameters:
     ///   - settings: with names in lower case.
     ///   - reset: names of those that each member's own files are to set again.
     ///   - isQuorum: commits shall wait for standbys from now on, which some releases get wrong.
     ///   - tls: what the change means for TLS.
-    ///   - time: for the questions to a running Postgres, which may not answer.
+    ///   - time: for the trial servers, and for the questions to a running Postgres, which may not answer.
     public func trial(
         of settings: [PostgresSetting], reset: [String], isQuorum: Bool, tls: TLSTrial = TLSTrial(),
         within time: Duration
@@ -43,10 +46,46 @@ extension PostgresInstance {
         var trial = SettingsTrial()
         trial.objection = objection(to: settings, isQuorum: isQuorum)
         if trial.objection == nil { trial.objection = tls.objection(to: settings, reset: reset, at: self) }
-        let deadline = Deadline.after(time)
+        let (server, deadline) = (TrialServer(self, within: time), Deadline.after(time))
+        let change = DryStart.Change(set: settings, reset: reset, tls: tls.wanted)
+        // During a clone there is no data directory to try the settings with.
+        if trial.objection == nil, change != DryStart.Change(), DryStart.isPossible(at: self) {
+            do { trial.objection = try objection(to: change, by: server) } catch {
+                trial.obstacle = "\(error)"
+            }
+        }
         if trial.objection == nil { look(settings.map(\.name) + reset, &trial, until: deadline) }
-        if trial.objection == nil { trial.objection = objection(toSessionsWith: settings, until: deadline) }
         return trial
+    }
+
+    /// A fault that the member has without the change too is no objection: it would block other repairs.
+    private func objection(to change: DryStart.Change, by server: TrialServer) throws -> String? {
+        let start = DryStart(server, after: change)
+        if let failure = try start.failure() {
+            let present = try DryStart(server).failure()
+            let isReset = change.set.isEmpty && change.tls == nil
+            if present == nil || failure != present && !isReset { return failure }
+        }
+        return objection(toModulesOf: start) ?? objection(toSessionsOf: start, until: server.deadline)
+    }
+
+    /// Postgres loads these libraries long after its start, and then looks for one function in each.
+    private func objection(toModulesOf start: DryStart) -> String? {
+        let libraries = Libraries(self, path: start.values["dynamic_library_path"])
+        let modules = [
+            ("jit_provider", "$libdir/", "_PG_jit_provider_init", "JIT provider"),
+            ("archive_library", "", "_PG_archive_module_init", "archive module"),
+        ]
+        for (name, place, function, kind) in modules where start.change.touches(name) && libraries.areKnown {
+            guard let value = start.values[name], !value.isEmpty else { continue }
+            guard let file = libraries.file(of: place + value) else {
+                return Libraries.lack(of: value, in: name)
+            }
+            if !Libraries.defines(function, file) {
+                return "\(name): \(file) is no \(kind): it lacks \(function)"
+            }
+        }
+        return nil
     }
 
     private func objection(to settings: [PostgresSetting], isQuorum: Bool) -> String? {
@@ -56,7 +95,6 @@ extension PostgresInstance {
         if isQuorum {
             do { try checkWaitingCommits() } catch { return error.description }
         }
-        // During a clone there is no data directory to try the settings with.
         guard !settings.isEmpty, Files.exists(data("postgresql.conf")) else { return nil }
         // Every user of the machine can see arguments, and a value may be a secret. This run would not
         // validate such a value anyway: it is free text, or its extension is not loaded.
@@ -86,30 +124,7 @@ extension PostgresInstance {
         {
             return "\(ManagedSettings.reservedConnections) are kept for superusers: it must be more"
         }
-        guard Self.libraries.contains(setting.name) else { return nil }
-        return missingLibrary(in: setting.value).map {
-            "the library \($0) is not installed here, and Postgres would not start: install its package"
-        }
-    }
-
-    /// The first of a setting's list of libraries that is not installed here.
-    func missingLibrary(in list: String) -> String? {
-        list.split(separator: ",").map(Self.unquoted).first { !isInstalled($0) }
-    }
-
-    private static func unquoted(_ word: Substring) -> String {
-        String(word.drop { $0 == " " || $0 == "\"" }.prefix { $0 != " " && $0 != "\"" })
-    }
-
-    private func isInstalled(_ library: String) -> Bool {
-        if library.isEmpty { return true }
-        // These are Debian's directory and that of a build whose prefix does not name Postgres.
-        let paths = ["lib", "lib/postgresql"].flatMap { name in
-            let own = "\(Files.directory(of: binDirectory))/\(name)"
-            let path = library.replacing("$libdir", with: own)
-            return path.contains("/") ? [path] : ["\(own)/\(path)", "\(own)/plugins/\(path)"]
-        }
-        return paths.contains { Files.exists($0) || Files.exists($0 + ".so") }
+        return nil
     }
 
     /// "… FATAL:  invalid value …" without the time, the process and the exit code before it.
@@ -122,18 +137,29 @@ extension PostgresInstance {
     }
 
     /// A library that fails when a session loads it keeps everybody out. A start does not tell.
-    private func objection(toSessionsWith settings: [PostgresSetting], until deadline: Int64) -> String? {
-        let libraries = settings.filter { Self.sessionLibraries.contains($0.name) }
-        // If logins fail without the libraries too, the trial can learn nothing.
-        if libraries.isEmpty || (try? openSession(until: deadline)) == nil { return nil }
+    private func objection(toSessionsOf start: DryStart, until deadline: Int64) -> String? {
+        guard Self.ofLogins.contains(where: start.change.touches) else { return nil }
+        // If logins fail without the settings too, only the files tell something.
+        guard (try? openSession(until: deadline)) != nil else {
+            let libraries = Libraries(self, path: start.values["dynamic_library_path"])
+            return Self.sessionLibraries.lazy.compactMap { name in
+                libraries.missing(in: start.values[name] ?? "", of: name).first.map {
+                    Libraries.lack(of: $0, in: name)
+                }
+            }.first
+        }
         var parameters = localParameters
-        for library in libraries {
-            parameters["options"]? += SessionOptions.setting(library.name, to: library.value)
+        let values = ["dynamic_library_path": "$libdir"].merging(start.values) { $1 }
+        for name in Self.ofLogins {
+            if let value = values[name] { parameters["options"]? += SessionOptions.setting(name, to: value) }
         }
         do throws(PostgresError) {
             _ = try openSession(with: parameters, until: deadline)
             return nil
-        } catch { return error.state == nil ? nil : "sessions would end with it: \(error.message)" }
+        } catch {
+            return error.state == nil
+                ? nil : "sessions would end with it: \(Libraries.withRemedy(error.message))"
+        }
     }
 
     private func look(_ names: [String], _ trial: inout SettingsTrial, until deadline: Int64) {

@@ -122,6 +122,11 @@ struct OperatorTLS {
         return text
     }
 
+    /// Postgres silently takes its own parameters when it can't open that file.
+    func checkParametersFile() throws(Unusable) {
+        if let path = path("ssl_dh_params_file") { _ = try read("ssl_dh_params_file", path) }
+    }
+
     private func read(_ name: String, _ path: String) throws(Unusable) -> String {
         var status = stat()
         // Opening a FIFO would never end.

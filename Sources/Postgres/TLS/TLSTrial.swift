@@ -40,6 +40,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             let halvesPair = touched.contains("ssl_key_file") && own.namesCertificate
             if namesPair || halvesPair { _ = try own.pair() }
             if given["ssl_ca_file"] != nil || given["ssl_crl_file"] != nil { _ = try own.authorities() }
+            if given["ssl_dh_params_file"] != nil { try own.checkParametersFile() }
         } catch { return error.description }
         if isOn {
             guard own.preventsReload else { return nil }

@@ -45,7 +45,7 @@ struct SettingsProposal: Codable {
 /// own before the leader is asked for them.
 final class SettingsHandler {
     /// How long each member has for the test, including its Postgres.
-    private static let timeout = Duration.seconds(5)
+    private static let timeout = Duration.seconds(8)
 
     private let node: any NodeView
     private let loop: EventLoop
@@ -114,7 +114,7 @@ final class SettingsHandler {
                     instance.trial(
                         of: proposal.settings, reset: proposal.reset, isQuorum: proposal.isQuorum,
                         tls: proposal.tls ?? TLSTrial(),
-                        within: SettingsHandler.timeout / 2)
+                        within: SettingsHandler.timeout - .seconds(2))
                 }, then: done)
         } catch {
             var trial = SettingsTrial()
@@ -220,7 +220,8 @@ final class SettingsHandler {
     static func objection(
         to change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], given: Set<String>
     ) -> CommandAnswer? {
-        // An untested value could break the configuration files of all members. A reset is always safe.
+        // An untested value could break the configuration files of all members. A reset is the way back,
+        // so it needs no test.
         if trials.isEmpty, !change.set.isEmpty || SettingsProposal(change).isQuorum {
             let reason = "no data member tested the settings in time, so nothing is changed"
             return CommandAnswer(verdict: .tryAgain, reason: reason)
@@ -228,6 +229,12 @@ final class SettingsHandler {
         if let (member, trial) = trials.first(where: { $0.trial.objection != nil }) {
             let reason = "\(member) rejects the change: \(trial.objection ?? "")"
             return CommandAnswer(verdict: .refused, reason: reason)
+        }
+        if !change.set.isEmpty, trials.allSatisfy({ $0.trial.obstacle != nil }),
+            let (member, trial) = trials.first
+        {
+            let reason = "no data member could test the settings, so nothing is changed; \(member): "
+            return CommandAnswer(verdict: .tryAgain, reason: reason + (trial.obstacle ?? ""))
         }
         let slip = trials.lazy.flatMap(\.trial.unknown).first(where: { !given.contains($0) })
         return slip.map { CommandAnswer(verdict: .refused, reason: "there is no setting \($0)") }
@@ -264,6 +271,9 @@ final class SettingsHandler {
             lines.append(
                 "warning: `alter system` on \(member) overrides \(names); run there: \(resets)"
                     + "select pg_reload_conf()")
+        }
+        for (member, trial) in trials {
+            if let obstacle = trial.obstacle { lines.append("warning: not tested on \(member): \(obstacle)") }
         }
         if !silent.isEmpty {
             lines.append("warning: not tested on \(silent.joined(separator: ", ")): no answer came in time")

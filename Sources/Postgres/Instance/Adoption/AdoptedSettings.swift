@@ -118,8 +118,9 @@ struct AdoptedSettings {
                 "db_user_namespace changes the name of every role, so the agent could not log in: turn it off"
             )
         }
-        if server.postmaster == nil, assigned["dynamic_library_path"] == nil,
-            let library = old.missingLibrary(in: assigned["shared_preload_libraries"] ?? "")
+        if server.postmaster == nil,
+            let library = Libraries(old, path: assigned["dynamic_library_path"])
+                .missing(in: assigned["shared_preload_libraries"] ?? "").first
         {
             found.append(
                 "shared_preload_libraries names \(library), which is not installed here: install its package")

@@ -83,21 +83,10 @@ struct SettingNeeds {
     }
 
     private func missingLibraries(_ values: [String: String]) -> [Lack] {
-        // Every installation has plpgsql. Where that is not found, the libraries are in an unusual place.
-        guard instance.missingLibrary(in: "plpgsql") == nil else { return [] }
-        let directories = (values["dynamic_library_path"] ?? "").split(separator: ":")
-        func isThere(_ name: String) -> Bool {
-            // A relative path leads into the data directory.
-            if name.contains("/"), !name.hasPrefix("/"), !name.hasPrefix("$") { return true }
-            return ([name] + directories.map { "\($0)/\(name)" }).contains { path in
-                guard path.hasPrefix("/") else { return instance.missingLibrary(in: path) == nil }
-                return Files.exists(path) || Files.exists(path + ".so")
-            }
-        }
+        let libraries = Libraries(instance, path: values["dynamic_library_path"])
         let archiver = plan.configuration.backup == nil ? ["archive_library"] : []
         return (Self.preloads + archiver).flatMap { key in
-            let names = (values[key] ?? "").matches(of: #/"([^"]*)"|([^,"\s](?:[^,"]*[^,"\s])?)/#)
-            return names.map { String($0.1 ?? $0.2 ?? "") }.filter { !isThere($0) }.map {
+            libraries.missing(in: values[key] ?? "", of: key).map {
                 Lack(text: "the library \($0) (\(key))", isVital: Self.preloads.contains(key))
             }
         }

@@ -145,13 +145,19 @@ extension PostgresInstance {
     {
         let question = """
             select coalesce('role ' || rolname, 'all roles') || coalesce(' in database ' || datname, ''),
-                   split_part(line, '=', 1), substr(line, strpos(line, '=') + 1)
-            from pg_db_role_setting left join pg_roles r on r.oid = setrole
+                   split_part(line, '=', 1), substr(line, strpos(line, '=') + 1),
+                   concat_ws(':', current_setting('dynamic_library_path'), (
+                       select string_agg(substr(path, strpos(path, '=') + 1), ':')
+                       from pg_db_role_setting other, unnest(other.setconfig) path
+                       where starts_with(path, 'dynamic_library_path=')
+                           and (0 in (other.setrole, s.setrole) or other.setrole = s.setrole)
+                           and (0 in (other.setdatabase, s.setdatabase) or other.setdatabase = s.setdatabase)))
+            from pg_db_role_setting s left join pg_roles r on r.oid = setrole
                  left join pg_database d on d.oid = setdatabase, unnest(setconfig) line
             where line ~ '^(session|local)_preload_libraries=' order by 1 limit 1000
             """
         let findings = try session.query(question, until: deadline).cells.compactMap { row in
-            missingLibrary(in: row[2] ?? "").map { library in
+            Libraries(self, path: row[3]).missing(in: row[2] ?? "", of: row[1] ?? "").first.map { library in
                 Finding(
                     .warning, "logins",
                     "\(row[0] ?? "") can't log in here: \(row[1] ?? "") names \(library), "

@@ -1,0 +1,93 @@
+internal import Platform
+
+/// Has a trial server load access rules, without their coming into force anywhere.
+extension TrialServer {
+    enum Outcome: Equatable {
+        case loaded
+        case refused(AccessError)
+        /// The server did not get as far as the rules.
+        case unknown(String)
+    }
+
+    func load(_ client: ClientRules) -> Outcome {
+        do {
+            return try inDirectory { directory in
+                try writeSettings(in: directory, for: client)
+                return try firstError(client, in: directory).map(Outcome.refused) ?? .loaded
+            }
+        } catch {
+            Log.warning("the access rules could not be tried", [("error", "\(error)")])
+            return .unknown("\(error)")
+        }
+    }
+
+    private func writeSettings(in directory: String, for client: ClientRules) throws {
+        var settings = [("max_connections", "10")]
+        // Postgres checks a rule's validator against this setting.
+        if instance.version.major >= 18, client.rules.contains(where: { $0.method == "oauth" }) {
+            let name = "oauth_validator_libraries"
+            settings.append((name, try setting(name)))
+        }
+        try Files.replace(
+            directory + "/postgresql.conf",
+            AccessRules.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
+    }
+
+    /// Not every message of Postgres names its line, so the line is found by bisection.
+    private func firstError(_ client: ClientRules, in directory: String) throws -> AccessError? {
+        let (hba, ident) = (client.hbaLines, client.identLines)
+        func complaint(aboutFirst count: Int) throws -> String? {
+            // Postgres refuses a pg_hba without rules.
+            try Files.replace(
+                directory + "/pg_hba.conf", AccessRules.text(["local all all reject"] + hba.prefix(count)))
+            try Files.replace(
+                directory + "/pg_ident.conf", AccessRules.text(Array(ident.prefix(max(0, count - hba.count))))
+            )
+            return try start(in: directory)
+        }
+        var (good, bad) = (0, hba.count + ident.count)
+        guard var message = try complaint(aboutFirst: bad) else { return nil }
+        while bad - good > 1 {
+            let middle = (good + bad) / 2
+            // The rules are known to be wrong, whether or not there is time to find the line.
+            let found: String?
+            do { found = try complaint(aboutFirst: middle) } catch {
+                return AccessError(Self.withoutValues(message))
+            }
+            if let found { (bad, message) = (middle, found) } else { good = middle }
+        }
+        if bad > hba.count {
+            return AccessError(line: client.maps[bad - hba.count - 1].number, message).inIdent
+        }
+        let rule = client.rules[bad - 1]
+        let mayTell = !rule.options.contains { $0.isSecret || $0.name == "ldapurl" }
+        return AccessError(line: rule.line.number, mayTell ? message : Self.withoutValues(message))
+    }
+
+    /// Hides all that a message quotes, but for the names of methods and options.
+    static func withoutValues(_ message: String) -> String {
+        let parts = message.split(separator: "\"", omittingEmptySubsequences: false)
+        let isHarmless = parts.indices.allSatisfy { index in
+            index.isMultiple(of: 2) || parts[index].wholeMatch(of: #/(ldap|radius|client)[a-z]*|map/#) != nil
+        }
+        return isHarmless ? message : "\(parts[0])\"…\"\(parts.count > 2 ? parts[parts.count - 1] : "")"
+    }
+
+    /// - Returns: the first complaint about the two files; nil when both were loaded.
+    private func start(in directory: String) throws -> String? {
+        let run = try run(in: directory, [])
+        let (lines, isLoaded) = (run.serverLog.split(separator: "\n"), run.failure == nil)
+        guard isLoaded || lines.contains(where: { $0.contains("FATAL:  could not load") }) else {
+            let fatal = lines.first { $0.contains("FATAL:") }.map {
+                PostgresInstance.complaint(in: String($0))
+            }
+            throw PostgresError.refused("the trial server", fatal ?? "\(run.failure ?? .unknown)")
+        }
+        // The trial server has no certificate, and Postgres loads a `hostssl` line all the same.
+        let complaint = lines.lazy.compactMap {
+            $0.wholeMatch(of: #/postmaster (?:F0000|2201B) LOG:  (.*)/#)?.1
+        }
+        .first { !$0.contains("SSL is disabled") }
+        return complaint.map(String.init) ?? (isLoaded ? nil : "Postgres can't load the rule")
+    }
+}

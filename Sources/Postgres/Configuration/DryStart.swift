@@ -1,0 +1,221 @@
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// Starts a trial server with this member's own settings, rules, certificates and libraries, as they are or
+/// after a change (docs/internals/postgres.md: Trial servers).
+struct DryStart {
+    /// What `config set` or `config reset` is about to do.
+    struct Change: Equatable {
+        var set: [PostgresSetting] = []
+        var reset: [String] = []
+        /// The new value of the setting `tls`; nil when it stays.
+        var tls: Bool?
+
+        var names: [String] { self.set.map(\.name) + reset }
+
+        func touches(_ name: String) -> Bool { names.contains(name) }
+    }
+
+    let change: Change
+    /// The last value of each setting in the files, after the change.
+    let values: [String: String]
+
+    private let server: TrialServer
+    /// postgresql.conf and all that it includes, without what is reset; nil when Postgres is to read the
+    /// files themselves, so that its messages name them.
+    private let main: [SettingLine]?
+    /// postgresql.auto.conf and then the new values, which are tried even if ALTER SYSTEM overrides them here.
+    private let automatic: [SettingLine]
+
+    private var instance: PostgresInstance { server.instance }
+
+    /// The files that Postgres looks for in the data directory unless their path is absolute, with defaults.
+    private static let files = [
+        ("ssl_cert_file", "server.crt"), ("ssl_key_file", "server.key"), ("ssl_ca_file", ""),
+        ("ssl_crl_file", ""), ("ssl_crl_dir", ""), ("ssl_dh_params_file", ""),
+    ]
+    /// Postgres loads these later: no standby streams without the first, and few sessions work without the
+    /// second.
+    private static let lateLibraries = ["libpqwalreceiver", "$libdir/plpgsql"]
+
+    static func isPossible(at instance: PostgresInstance) -> Bool {
+        ["postgresql.conf", "PG_VERSION", "global/pg_control"].allSatisfy { Files.exists(instance.data($0)) }
+    }
+
+    init(_ server: TrialServer, after change: Change = Change()) {
+        (self.server, self.change) = (server, change)
+        let (path, automaticPath) = (
+            server.instance.data("postgresql.conf"), server.instance.data("postgresql.auto.conf")
+        )
+        // Where a file can't be read, the trial server says why.
+        let lines = try? SettingLine.flattened(SettingLine.all(in: path), of: path) { file in
+            let isShared = file.hasSuffix("/" + ClusterSettingsFile.name)
+            return try SettingLine.all(in: file).commentingOut(isShared ? Set(change.reset) : [])
+        }
+        main = change.reset.isEmpty ? nil : lines
+        let altered = Files.exists(automaticPath) ? [SettingLine("include", automaticPath)] : []
+        automatic =
+            ((try? SettingLine.all(in: automaticPath)) ?? altered)
+            + change.set.map { SettingLine($0.name, $0.value) }
+        values = ((lines ?? []) + automatic).values
+    }
+
+    /// Postgres' own error; nil when it would start.
+    ///
+    /// - Throws: when the trial server gave no verdict.
+    func failure() throws -> String? {
+        let program = instance.program("postgres")
+        guard access(program, X_OK) == 0 else {
+            return "\(SystemError(call: "execv", code: errno, detail: program))"
+        }
+        return try server.inDirectory { directory in
+            let handshake = try TrialHandshake(for: change, at: instance, in: directory)
+            let settings = try prepare(directory, tls: handshake?.lines ?? [])
+            var (refusal, isSocketOpen) = (PostgresError?.none, true)
+            let run = try server.run(in: directory, settings + faults + (handshake?.settings ?? [])) {
+                refusal = handshake?.refusal(until: server.deadline)
+                let port = handshake.map { Int($0.port) } ?? instance.port
+                isSocketOpen = access("\(directory)/.s.PGSQL.\(port)", W_OK) == 0 || errno != EACCES
+            }
+            if let exit = run.failure {
+                let reason = Self.reason(in: run.serverLog) ?? "Postgres ended at its start: \(exit)"
+                // Another process was quicker to take the port of the handshake.
+                if reason.contains("could not create any TCP/IP sockets") {
+                    throw PostgresError.refused("the trial server", reason)
+                }
+                return Libraries.withRemedy(reason.replacing(directory, with: instance.dataDirectory))
+            }
+            if let refusal { return try TrialHandshake.reason(for: refusal, in: run.serverLog) }
+            if !isSocketOpen {
+                return "unix_socket_permissions would keep \(OwnUser.name) from Postgres' socket"
+            }
+            return try lackOfMemory(in: directory, settings)
+        }
+    }
+
+    /// Writes the trial server's files. Values that may be secrets go there, since everybody can see arguments.
+    ///
+    /// - Returns: the settings for its command line.
+    private func prepare(_ directory: String, tls: [SettingLine]) throws -> [(String, String)] {
+        try Files.overwrite(
+            directory + "/postgresql.auto.conf", SettingLine.text(of: automatic + relocated + tls))
+        var configuration = instance.data("postgresql.conf")
+        if let main {
+            configuration = directory + "/postgresql.conf"
+            try Files.overwrite(configuration, SettingLine.text(of: main))
+        }
+        var settings = try ManagedSettings(instance: instance).commandLine.filter {
+            !["listen_addresses", "unix_socket_directories", "fsync"].contains($0.0)
+        }
+        // A change of settings is judged apart from the rules, and the agent writes those before a start.
+        if change != Change() || !Files.exists(AccessRules.hbaFile(instance)) {
+            try Files.replace(directory + "/pg_hba.conf", "local all all reject\n")
+            settings.append(("hba_file", directory + "/pg_hba.conf"))
+        }
+        let level = values["wal_level"]?.lowercased() == "logical" ? "logical" : "replica"
+        return settings + [("config_file", configuration), ("wal_level", level)]
+    }
+
+    /// The settings that mean something else in another directory.
+    private var relocated: [SettingLine] {
+        var lines = Self.files.compactMap { name, fallback -> SettingLine? in
+            let value = values[name] ?? fallback
+            return value.isEmpty ? nil : SettingLine(name, absolute(value))
+        }
+        if let command = values["ssl_passphrase_command"], !command.isEmpty {
+            let place = instance.dataDirectory.replacing("'", with: "'\\''").replacing("%", with: "%%")
+            lines.append(SettingLine("ssl_passphrase_command", "cd '\(place)'; \(command)"))
+        }
+        let archiver = change.touches("archive_library") ? values["archive_library"] : nil
+        let libraries = [values["shared_preload_libraries"], archiver].flatMap {
+            Libraries.names(in: $0 ?? "")
+        }
+        .map { Libraries.isRelative($0) ? instance.data($0) : $0 }
+        let list = (libraries + Self.lateLibraries).map { "\"\($0)\"" }.joined(separator: ",")
+        return lines + [SettingLine("shared_preload_libraries", list)]
+    }
+
+    private func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : instance.data(path) }
+
+    /// A trial server takes no huge pages and opens no server log. It tries where that is sure to fail, so
+    /// that the error is Postgres' own.
+    private var faults: [(String, String)] {
+        var settings: [(String, String)] = []
+        if needsHugePages, Self.hugeMegabytes == 0 { settings.append(("huge_pages", "on")) }
+        let place = absolute(values["log_directory"] ?? "log")
+        // Postgres creates the last part of `log_directory`.
+        let holder = Files.directory(of: "\(place)/\(values["log_filename"] ?? "postgresql.log")")
+        let needed = holder == place && !Files.exists(place) ? Files.directory(of: place) : holder
+        if OperatorTLS.isTrue(values["logging_collector"]), !needed.contains("%"),
+            !Files.isDirectory(needed) || access(needed, W_OK | X_OK) != 0,
+            Files.exists(place) || holder == place
+        {
+            settings += [("logging_collector", "on"), ("log_directory", place)]
+        }
+        return settings
+    }
+
+    // MARK: memory
+
+    private var needsHugePages: Bool { OperatorTLS.isTrue(values["huge_pages"]) }
+
+    /// Has Postgres compute its shared memory, which it can from version 15 on.
+    private func lackOfMemory(in directory: String, _ settings: [(String, String)]) throws -> String? {
+        let available = needsHugePages ? Self.hugeMegabytes : Self.megabytes(of: ["MemTotal:", "SwapTotal:"])
+        guard instance.version.major >= 15, let available else { return nil }
+        let (exit, output, error) = try ChildProcess.run(
+            instance.program("postgres"),
+            server.arguments(in: directory, settings) + ["-C", "shared_memory_size"],
+            environment: TrialServer.environment, until: server.deadline)
+        guard exit.isSuccess, let needed = Int(output.filter { !$0.isWhitespace }) else {
+            if Deadline.isPast(server.deadline) { throw PostgresError(.timedOut, "the trial server") }
+            return Self.reason(in: error)
+        }
+        guard needed > available else { return nil }
+        return "Postgres would need \(needed) MB of shared memory, and this machine has \(available) MB of "
+            + (needsHugePages ? "huge pages: raise vm.nr_hugepages" : "memory and swap: lower shared_buffers")
+    }
+
+    /// Nil where the kernel makes more huge pages on demand.
+    private static var hugeMegabytes: Int? {
+        let surplus = (try? Files.readText("/proc/sys/vm/nr_overcommit_hugepages")) ?? "0"
+        return surplus.hasPrefix("0") ? megabytes(of: ["Hugetlb:"]) ?? 0 : nil
+    }
+
+    private static func megabytes(of names: [Substring]) -> Int? {
+        let rows = ((try? Files.readText("/proc/meminfo")) ?? "").split(separator: "\n").map {
+            $0.split(separator: " ")
+        }
+        let sizes = rows.filter { $0.count > 1 && names.contains($0[0]) }.compactMap { Int($0[1]) }
+        return sizes.isEmpty ? nil : sizes.reduce(0, +) >> 10
+    }
+
+    // MARK: messages
+
+    /// The postmaster's errors up to the one that ended it, with their details.
+    private static func reason(in serverLog: String) -> String? {
+        var (parts, isKept) = ([String](), false)
+        for line in serverLog.split(separator: "\n") {
+            guard
+                let (_, state, level, text) = line.wholeMatch(of: #/postmaster (\w{5}) ([A-Z]+):  (.*)/#)?
+                    .output
+            else {
+                // Some checks, and the dynamic linker, write without a prefix.
+                if line.contains(#/^\S*postgres: /#) { parts.append(SecretSettings.hidden(in: line)) }
+                continue
+            }
+            if !["DETAIL", "HINT", "CONTEXT"].contains(level) {
+                // 53400 is about the background workers that a trial server has no room for.
+                isKept =
+                    ["FATAL", "PANIC"].contains(level)
+                    || level == "LOG" && !["00000", "53400"].contains(state)
+            }
+            guard isKept else { continue }
+            let mayHoldSecret = text.contains(#/LDAP URL|RADIUS secret/#)
+            parts.append(
+                mayHoldSecret ? TrialServer.withoutValues(String(text)) : SecretSettings.hidden(in: text))
+        }
+        return parts.isEmpty ? nil : String(parts.joined(separator: "; ").prefix(600))
+    }
+}

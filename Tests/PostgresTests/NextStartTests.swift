@@ -1,0 +1,70 @@
+import Glibc
+import Platform
+import Supervision
+import TestSupport
+import Testing
+
+@testable import Postgres
+
+/// Trial servers with a member's own files.
+@Suite(.requiresPostgres, .requiresTools("openssl")) struct NextStartTests {
+    @Test func whatWouldEndTheNextStartIsToldInPostgresWords() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let data = a.postgres.dataDirectory
+                let (exit, _, _) = try ChildProcess.run(
+                    "/usr/bin/openssl",
+                    [
+                        "req", "-x509", "-nodes", "-subj", "/CN=db", "-keyout", "server.key", "-out",
+                        "server.crt",
+                    ],
+                    workingDirectory: data, until: Deadline.after(.seconds(60)))
+                try #require(exit.isSuccess)
+                func objection(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {
+                    let before = try Files.readText("\(data)/\(file)")
+                    try Files.replace("\(data)/\(file)", before + lines + "\n")
+                    let objection = NextStart.objection(at: a.postgres)
+                    try Files.replace("\(data)/\(file)", before)
+                    return objection ?? "none"
+                }
+                let files = try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() }
+                for sound in [
+                    "", "ssl = on", "shared_preload_libraries = 'pg_stat_statements, pg_prewarm'",
+                    "logging_collector = on", "wal_level = minimal", "data_directory = '\(data)'",
+                ] {
+                    #expect(try objection(sound) == "none", "\(sound)")
+                }
+                let faults = [
+                    ("shared_buffers = much", "invalid value for parameter \"shared_buffers\""),
+                    ("no such thing", "syntax error in file \"\(data)/postgresql.auto.conf\""),
+                    ("include 'absent.conf'", "could not open configuration file"),
+                    ("max_connections = 3", "must be less than"),
+                    ("shared_preload_libraries = absent", "could not access file \"absent\""),
+                    ("dynamic_library_path = '/opt'", "must contain $libdir"),
+                    ("ssl = on\nssl_ecdh_curve = secp384r", "secp384r"),
+                    ("ssl = on\nssl_key_file = 'absent.key'", "\(data)/absent.key"),
+                    ("logging_collector = on\nlog_directory = '/proc/absent'", "could not open log file"),
+                    ("unix_socket_group = absent", "Unix-domain sockets"),
+                    ("unix_socket_permissions = 0", "from Postgres' socket"),
+                ]
+                for (lines, said) in faults {
+                    let found = try objection(lines)
+                    #expect(found.contains(said), "\(lines): \(found)")
+                }
+                #expect(
+                    try objection("host all all all guess", in: "matriarch_hba.conf").contains("\"guess\""))
+                #expect(try objection("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
+                var without = a.postgres
+                without.binDirectory = "/usr/lib/absent"
+                #expect(NextStart.objection(at: without)?.contains("/usr/lib/absent/postgres") == true)
+
+                #expect(try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() } == files)
+                #expect(try a.sql("select 1") == "1")
+                try a.perform(.stop(bound: .seconds(20)))
+                #expect(try objection("") == "none")
+            }
+        }
+    }
+}
