@@ -154,7 +154,7 @@ let package = Package(
             ],
             exclude: ["Snapshots"]),
         tests("CommandTests", ["Lab", "Platform", "TestSupport"]),
-        tests("ClusterTests", ["Lab", "matriarch-lab", "Platform", "TestSupport"]),
+        tests("ClusterTests", ["Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
         tests(
             "PackageTests", ["Lab", "Platform", "TestSupport"],
             exclude: ["boot.sh", "container.sh", "image.sh", "root.sh"]),

@@ -35,6 +35,7 @@ extension Rule {
         intentPrimary, limitWrites, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance,
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
         changeCascades, mendSlots,
+        enforceAddresses, noteAliases, endAliases, beginAliases,
         noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive, primary,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,

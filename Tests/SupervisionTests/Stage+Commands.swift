@@ -460,7 +460,9 @@ extension Stage {
         case "backup": return .backup(backupChange(command))
         case "configure": return .configure(try change(command))
         case "access":
-            let policy = command["rules"].map { AccessPolicy(rules: $0, ident: "", dependsOnAddress: false) }
+            let policy = command["rules"].map {
+                AccessPolicy(rules: $0, ident: "", dependsOnAddress: command.has("by-address"))
+            }
             return .secure(.access(policy))
         case "rotate-replication": return .secure(.replicationPassword(try command.value("to")))
         case "rotate-operator": return .secure(.operatorPassword(try command.value("to")))

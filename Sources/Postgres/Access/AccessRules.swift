@@ -10,6 +10,8 @@ struct AccessRules {
     static let heading = "# Written by matriarchd; changes are lost."
     private static let aliasHeading =
         "# The cluster's rules for clients of the proxy, by the alias of their address."
+    private static let unaliasedHeading =
+        "# Members that have been away since the rules began to name addresses. Their proxies hide clients."
     static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
@@ -166,6 +168,10 @@ struct AccessRules {
         ]
         lines += Self.memberLines(configuration, login)
         if let failure { lines += [Self.failureHeading + failure + ".", revisionLine] }
+        let unaliased = Self.sources(configuration.unaliasedAddresses)
+        if !unaliased.isEmpty {
+            lines += [Self.unaliasedHeading] + unaliased.map { "host  all,replication  all  \($0)  reject" }
+        }
         if let classes { lines += [Self.aliasHeading] + former + classes.hbaLines }
         return Self.text(lines + [Self.rulesHeading] + client.hbaLines)
     }

@@ -38,6 +38,18 @@ extension Session {
         connect(to: proxy)
     }
 
+    var mustKeepAddress: Bool {
+        guard case .route(let route) = worker.directive, route.keepsAddresses else { return false }
+        return !packet.isCancel && !isPooled
+    }
+
+    /// The path has changed while the connection was being made, which takes seconds when a packet is lost.
+    func connectAnew() {
+        closeServer()
+        stage = .waiting
+        tryConnect(asProbe: true)
+    }
+
     /// - Parameter address: the local Postgres as routes name it, by which cancels find the session.
     func connectFromAlias(to address: SocketAddress) {
         guard let peer else { return end() }

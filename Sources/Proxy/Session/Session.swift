@@ -346,6 +346,7 @@ final class Session {
                 return connectFailed("\(error)")
             }
             if leg == .hop { return askForHop() }
+            if leg == .direct, mustKeepAddress { return connectAnew() }
             if arrival == nil { worker.connectSucceeded() }
             acceptArrival()
             introduceClient()

@@ -83,6 +83,7 @@ extension ClusterDocument {
             credentials: credentials, lease: lease, isPrimary: isPrimary,
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
         configuration.memberNames = members.map(\.id.name)
+        configuration.unaliasedAddresses = unaliasedAddresses
         configuration.settings = postgresSettings
         configuration.backup = backup
         (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)

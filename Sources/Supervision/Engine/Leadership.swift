@@ -14,6 +14,8 @@ struct Leadership: Sendable {
     var relays = RelayWatch()
     /// Each member that is tagged `replicatefrom` counts as a region of its own here.
     var cascades = RelayWatch()
+    /// Since when the documents that this leader has committed have had an `AccessPassage`.
+    private(set) var passageSince: Instant?
 
     init(term: Term, startedAt: Instant, detectedAt: Instant, lastHeard: Instant) {
         self.startedAt = startedAt
@@ -25,6 +27,7 @@ struct Leadership: Sendable {
     mutating func committed(_ document: ClusterDocument, at now: Instant) {
         roll.committed(document, at: now)
         promotion.committed(document, at: now)
+        passageSince = document.passage == nil ? nil : passageSince ?? now
     }
 
     func checkInvariants(term: Term) {

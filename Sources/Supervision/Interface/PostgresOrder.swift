@@ -172,6 +172,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var memberAddresses: [String]
     /// The members whose certificates are accepted for replication, sorted.
     public var memberNames: [String] = []
+    /// No client may log in from these: a proxy there may not use the aliases that the rules need.
+    public var unaliasedAddresses: [String] = []
     /// Physical slots to keep. The agent's other slots are dropped.
     public var slots: [String]
     public var credentials: Credentials

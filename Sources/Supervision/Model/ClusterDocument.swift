@@ -36,6 +36,9 @@ public struct ClusterDocument: RegisterDocument {
         /// Nil while no key is revoked.
         var revokedKeys: [RevokedKey]?
         var security: Security?
+        var accessPassage: AccessPassage?
+        /// Nil while every member's proxy is known to take the path that the access rules need.
+        var unaliased: [MemberID]?
         var backup: BackupPolicy?
         var backupRecord: BackupRecord?
         var backupVerification: BackupVerification?
@@ -77,6 +80,8 @@ public struct ClusterDocument: RegisterDocument {
             case wantedLeaseMilliseconds = "wantedLeaseMilliseconds"
             case revokedKeys = "revokedKeys"
             case security = "security"
+            case accessPassage = "accessPassage"
+            case unaliased = "unaliased"
             case backup = "backup"
             case backupRecord = "backupRecord"
             case backupVerification = "backupVerification"
@@ -211,6 +216,16 @@ public struct ClusterDocument: RegisterDocument {
     public var security: Security? {
         get { cell[0].security }
         set { cell[0].security = newValue }
+    }
+    /// As it is stored; `passage` has it only while it holds.
+    var accessPassage: AccessPassage? {
+        get { cell[0].accessPassage }
+        set { cell[0].accessPassage = newValue }
+    }
+    /// The members whose proxies may still bring clients from the member's own address.
+    var unaliased: [MemberID] {
+        get { cell[0].unaliased ?? [] }
+        set { cell[0].unaliased = newValue.isEmpty ? nil : newValue }
     }
     /// Nil until an operator sets backups up.
     public var backup: BackupPolicy? {

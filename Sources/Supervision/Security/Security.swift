@@ -109,7 +109,7 @@ public struct RotatedSecret: Hashable, Codable, Sendable {
 public struct AccessPolicy: Hashable, Codable, Sendable {
     public var rules: String
     public var ident: String
-    /// The outcome of a rule depends on the client's address.
+    /// The outcome of a rule depends on the client's address, or an `AccessPassage` needs aliases.
     public var dependsOnAddress: Bool
 
     /// For both texts together. Every new document carries them.
@@ -160,6 +160,7 @@ extension ClusterDocument {
         change(&after)
         guard after != before else { return }
         after.revision += 1
+        if accessPassage?.revision == before.revision { accessPassage?.revision = after.revision }
         security = after
     }
 }

@@ -109,7 +109,7 @@ extension Node {
         var next = document
         let key = settings.freshKey
         switch change {
-        case .access(let policy): next.secure(freshKey: key) { $0.access = policy }
+        case .access(let policy): next.begin(access: policy, freshKey: key)
         case .operatorPassword(let password):
             // The same password is set again too, since somebody may have changed it in Postgres.
             next.credentials.operatorPassword = password

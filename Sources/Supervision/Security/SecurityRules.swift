@@ -67,7 +67,7 @@ extension Node {
     public var linkSecurity: Security? { (raft.hard.accepted ?? raft.hard.committed)?.document.security }
 
     /// The member has the revision in force, and would come back with it after a crash.
-    private func hasTaken(_ revision: Int, _ member: MemberID) -> Bool {
+    func hasTaken(_ revision: Int, _ member: MemberID) -> Bool {
         securityRevision(of: member) >= revision && raft.holdsNewest(member)
     }
 
@@ -138,12 +138,13 @@ extension Node {
 
     func securityStatus(_ document: ClusterDocument) -> SecurityStatus? {
         guard let security = document.security else { return nil }
+        // Rules that wait for the proxies are in force nowhere.
+        let wanted = security.revision + (document.passage?.next == nil ? 0 : 1)
         return SecurityStatus(
             revision: security.revision, tls: security.tls,
             isTLSChanging: security.tls.next(towards: security.wantsTLS) != nil,
-            hasAccessRules: security.access != nil,
-            pending: document.members.map(\.id).filter { securityRevision(of: $0) < security.revision }
-                .map(\.name),
+            hasAccessRules: document.wantedAccess != nil,
+            pending: document.members.map(\.id).filter { securityRevision(of: $0) < wanted }.map(\.name),
             withFormerSecret: security.behind.map(\.name),
             isPasswordSpreading: !security.formerReplicationPasswords.isEmpty)
     }

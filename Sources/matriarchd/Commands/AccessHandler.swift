@@ -28,7 +28,7 @@ final class AccessHandler {
         self.peers = peers
     }
 
-    private var policy: AccessPolicy? { node.document?.security?.access }
+    private var policy: AccessPolicy? { node.document?.wantedAccess }
 
     func take(_ call: ControlCall) {
         guard node.document != nil else { return call.fail(.tryAgain, "this node is in no cluster yet") }
@@ -91,8 +91,14 @@ final class AccessHandler {
 
     // MARK: changing
 
+    private func change(
+        to wanted: AccessPolicy?, _ call: ControlCall, _ done: @escaping (CommandAnswer) -> Void
+    ) {
+        AccessSteps(node: node, loop: loop, request: call.request, wanted: wanted).take(done)
+    }
+
     private func reset(_ call: ControlCall) {
-        guard call.arguments["dry-run"] != nil else { return call.submit(.secure(.access(nil))) }
+        guard call.arguments["dry-run"] != nil else { return change(to: nil, call, call.conclude) }
         let line =
             policy == nil
             ? "no rules are set, so nothing would be changed"
@@ -115,7 +121,7 @@ final class AccessHandler {
                 outcome.lines.insert("the rules are valid, and would replace the present ones", at: 0)
                 return call.conclude(outcome)
             }
-            call.request(.secure(.access(wanted))) { [outcome] answer in
+            self.change(to: wanted, call) { [outcome] answer in
                 var answer = answer
                 answer.lines += outcome.lines
                 call.conclude(answer)
