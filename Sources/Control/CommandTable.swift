@@ -292,8 +292,7 @@ public enum CommandTable {
             details: """
                 Through the proxy port of this node, as operator_role. What follows -- is for psql, and
                 variables such as PGDATABASE and PGUSER count. Root and the agent's user need no password.
-                If the stored one is refused, psql asks for it; on the primary's machine it connects as
-                admin_role instead.
+                If the access rules or a changed password refuse that role, psql connects as admin_role.
                 """,
             flags: [], isReadOnly: false, place: .program, exits: [.done, .refused], takesRest: true),
         CommandEntry(

@@ -77,14 +77,18 @@ struct AgentAccounts {
 
 extension AgentAccounts {
     init(_ conversation: Conversation, holdTime: Duration) {
-        self.init(
-            send: { step in
-                guard let matter = try? JSONEncoder().encode(step) else { return nil }
-                let (json, code, complaint) = conversation.answer(
-                    to: .accountRequest, ["matter": String(decoding: matter, as: UTF8.self)],
-                    silence: Duration.seconds(10).nanoseconds)
-                if code == .tryAgain { return AccountProgress(.silent, complaint ?? code.meaning) }
-                return json.flatMap { try? JSONDecoder().decode(AccountProgress.self, from: Data($0)) }
-            }, holdTime: holdTime)
+        self.init(send: { conversation.progress(after: $0) }, holdTime: holdTime)
+    }
+}
+
+extension Conversation {
+    /// Sends an `AccountStep` or a `RelayStep`. The answer is nil when the local agent can't be asked.
+    func progress(after step: some Encodable) -> AccountProgress? {
+        guard let matter = try? JSONEncoder().encode(step) else { return nil }
+        let (json, code, complaint) = answer(
+            to: .accountRequest, ["matter": String(decoding: matter, as: UTF8.self)],
+            silence: Duration.seconds(10).nanoseconds)
+        if code == .tryAgain { return AccountProgress(.silent, complaint ?? code.meaning) }
+        return json.flatMap { try? JSONDecoder().decode(AccountProgress.self, from: Data($0)) }
     }
 }

@@ -36,10 +36,20 @@ struct PrimaryAccess {
         return parameters
     }
 
-    /// The caller has named a password, or another role than the operator's.
-    var isLoginGiven: Bool {
-        let given = ChildProcess.ownEnvironment
-        return given["PGPASSWORD"] != nil || given["PGUSER"].map { $0 != configuration.operatorRole } ?? false
+    /// The caller has named another role than the operator's.
+    var namesOtherRole: Bool {
+        ChildProcess.ownEnvironment["PGUSER"].map { $0 != configuration.operatorRole } ?? false
+    }
+
+    /// What the caller can do when Postgres refuses the login.
+    var remedy: String {
+        guard isPrivileged else {
+            return
+                "run this as root or as the agent's user while matriarchd runs, or set PGUSER and PGPASSWORD"
+        }
+        if namesOtherRole { return "unset PGUSER: the primary's agent then does this without a password" }
+        return "this needs no password while matriarchd 0.3 or later runs here and on the primary: start "
+            + "it, run this on another member, or set PGUSER and PGPASSWORD"
     }
 
     var controlSocket: String { ControlServer.socketPath(configuration.runtimeDirectory) }
@@ -99,13 +109,12 @@ extension PostgresError {
     /// This matches libpq's message, which is in English because the program sets no locale.
     private var lacksPassword: Bool { message.contains("no password supplied") }
 
-    /// The message for people: Postgres' own where there is one, and a remedy where it is not obvious.
+    /// The message for people: Postgres' own where there is one. See also `PrimaryAccess.remedy`.
     var advice: String {
         let open = "the change may have been committed, so check before you try again"
         switch kind {
-        case .server where exitCode == .notPermitted: return serverMessage + PostgresError.whoMay
         case .server: return serverMessage
-        case .unreachable where lacksPassword: return "no password is known" + PostgresError.whoMay
+        case .unreachable where lacksPassword: return "no password is known"
         case .unreachable:
             return "could not connect to Postgres: \(message)\ncheck that matriarchd is running"
         case .lost: return "the connection to the primary was lost; \(open)"
@@ -113,9 +122,6 @@ extension PostgresError {
         case .refused, .cancelled: return description
         }
     }
-
-    private static let whoMay =
-        "\nrun this as root or as the agent's user while matriarchd runs, or set PGUSER and PGPASSWORD"
 
     /// The server's first message. After a refusal with TLS, libpq tries without and appends a second one.
     var serverMessage: String {

@@ -19,6 +19,16 @@ extension RealPostgres {
             try story.herd.destroy()
         }
 
+        @Test("Rules that shut everybody out leave root's commands working, and nobody else's")
+        func shutOut() throws {
+            let story = try OperatorStory()
+            defer { _ = try? story.herd.destroy() }
+            try story.closeOneDatabase()
+            try story.shutEverybodyOut()
+            try story.carryMuchAndCancel()
+            try story.herd.destroy()
+        }
+
         @Test("A command waits for the standbys and for a primary, runs once, and may have a long answer")
         func requests() throws {
             let story = try OperatorStory()
@@ -107,13 +117,19 @@ private struct OperatorStory {
     func changePassword() throws {
         #expect(try connect(on: standby).output == "postgres\n")
         try boss.run("alter role postgres password 'by hand'")
-        let asked = try connect(on: standby)
-        #expect(asked.error.contains("give psql the present password"), "\(asked.error)")
-        #expect(asked.error.contains("no password supplied"), "psql would ask: \(asked.error)")
         for user in [User.root, .postgres] {
-            let told = try connect(on: primary, as: user)
-            #expect(told.output == "matriarch_admin\n", "\(told.error)")
+            for node in [primary, standby] {
+                let told = try connect(on: node, as: user)
+                #expect(told.output == "matriarch_admin\n", "\(told.error)")
+            }
         }
+        let stale = ["PGPASSWORD": primary.database.password]
+        for words in [["user", "list"], ["connect", "--", "-wc", "select"]] {
+            let told = try run(words, on: standby, as: .root, environment: stale)
+            #expect(told.status == 0, "\(words): \(told.error)")
+        }
+        let other = try run(["user", "list"], on: standby, as: .root, environment: ["PGUSER": "boss"])
+        #expect(other.status == 77 && other.error.contains("unset PGUSER"), "\(other.error)")
         try standby.order("database", "create", "wiki")
         #expect(
             try boss.value("select datdba::regrole from pg_database where datname = 'wiki'") == "postgres")
@@ -173,6 +189,64 @@ private struct OperatorStory {
         #expect(try next.value("select rolcanlogin from pg_roles where rolname = 'postgres'") == "f")
         try next.run("alter role postgres login")
         _ = try Self.session(standby.database, "postgres", "by hand")
+    }
+
+    // MARK: whatever the rules
+
+    private func setRules(_ text: String) throws {
+        try herd.machine.write(text, to: herd.directory + "/rules.conf")
+        try primary.order("access", "set", herd.directory + "/rules.conf")
+    }
+
+    /// Runs a script as root on the standby's machine, where `connect` is `matriarch connect --`.
+    private func shell(_ script: String) throws -> Tool.Outcome {
+        let connect = "\(herd.programs["matriarch"]) connect --config \(standby.configurationPath) --"
+        return try Tool.attempt(
+            ["nsenter", "--net", "--target", "\(try #require(standby.agentPID))", "bash", "-c"]
+                + [script.replacing("connect", with: connect)], within: Arena.patience)
+    }
+
+    func closeOneDatabase() throws {
+        try setRules("host postgres all all scram-sha-256\n")
+        #expect(try connect(on: standby).output == "postgres\n")
+        let told = try shell("connect -Atc 'select current_user, current_database()' template1")
+        #expect(told.output == "matriarch_admin|template1\n", "\(told.error)")
+    }
+
+    func shutEverybodyOut() throws {
+        try setRules("local all postgres peer\nhostssl all postgres 10.0.9.0/24 scram-sha-256\n")
+        for line in [
+            "connect -- -wc select", "user create ann", "user list", "database create wiki", "database list",
+            "attach shop", "detach shop", "database drop wiki", "user drop ann", "sessions",
+        ] {
+            let told = try run(line.split(separator: " ").map(String.init), on: standby, as: .root)
+            #expect(told.status == 0, "\(line): \(told.error)")
+        }
+        for path in [herd.directory, standby.runtimeDirectory, standby.configurationPath] {
+            chmod(path, 0o755)
+        }
+        #expect(try connect(on: standby, as: .nobody).status == 2)
+        #expect(try shell("connect -wU boss -c select").status == 2)
+    }
+
+    func carryMuchAndCancel() throws {
+        try boss.run("create table much (value int)")
+        let load = try shell("seq 300000 | connect -c 'copy much from stdin'")
+        #expect(load.output == "COPY 300000\n", "\(load.error)")
+        #expect(try shell("connect -c 'copy much to stdout' | cmp - <(seq 300000)").status == 0)
+        #expect(try shell("echo 'select wrong' | connect -v ON_ERROR_STOP=1").status == 3)
+        // The signal goes to psql, as from a terminal, once its statement runs.
+        let sleeper = "select 1 from pg_stat_activity where wait_event = 'PgSleep'"
+        let cancelled = try shell(
+            """
+            connect -c 'select pg_sleep(600)' &
+            until [ -n "$(connect -Atc "\(sleeper)")" ]; do :; done
+            kill -INT $(cat /proc/$!/task/*/children); wait $!
+            """)
+        #expect(cancelled.error.contains("canceling statement due to user request"), "\(cancelled.error)")
+        waitUntil("no session is left") {
+            (try? boss.run("select from pg_stat_activity where application_name = 'psql'"))?.isEmpty == true
+        }
     }
 
     // MARK: the way of a request

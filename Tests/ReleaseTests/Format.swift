@@ -30,6 +30,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "member-setting", type: MemberSetting.self),
         Format(name: "session-page", type: SessionPage.self),
         Format(name: "account-step", type: AccountStep.self),
+        Format(name: "relay-step", type: RelayStep.self),
         Format(name: "account-progress", type: AccountProgress.self),
         Format(name: "account-outcome", type: AccountOutcome.self),
         Format(name: "repository-trial", type: RepositoryTrial.self),

@@ -63,13 +63,13 @@ public struct Accounts {
 
     /// Tries a login.
     ///
-    /// - Returns: the error if Postgres refuses the role or its password; nil after any other end.
+    /// - Returns: why it fails; nil when it succeeds, or when the database takes nobody.
     public static func refusal(of login: [String: String], within time: Duration) -> PostgresError? {
         let parameters = login.merging(["application_name": "matriarch"]) { $1 }
         do {
             _ = try Session.open(parameters, until: Deadline.after(time))
             return nil
-        } catch { return error.state?.isAuthorization == true ? error : nil }
+        } catch { return error.state?.isClosedDatabase == true ? nil : error }
     }
 
     // MARK: users

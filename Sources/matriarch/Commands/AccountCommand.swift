@@ -5,7 +5,7 @@ import Postgres
 import Supervision
 
 /// `matriarch user …`, `database …`, `attach` and `detach`. The primary's agent does the work. This program
-/// does it itself, in SQL, for a caller with a login of its own and where the agents can't.
+/// does it itself, in SQL, for another system user or role, and where the agents can't.
 struct AccountCommand {
     let conversation: Conversation
     let configuration: Configuration
@@ -20,14 +20,15 @@ struct AccountCommand {
             let canForce = invocation.entry.id == .databaseDrop && !invocation.has("force")
             let remedy =
                 isInUse && canForce ? "\n--force ends the sessions that are connected to the database" : ""
-            Transcript.complain("matriarch: \(error.advice)\(remedy)\n")
+            let login = error.exitCode == .notPermitted ? "\n" + access.remedy : ""
+            Transcript.complain("matriarch: \(error.advice)\(remedy)\(login)\n")
             return error.exitCode
         }
         return .done
     }
 
     private var access: PrimaryAccess { PrimaryAccess(configuration) }
-    private var asksAgent: Bool { access.isPrivileged && !access.isLoginGiven }
+    private var asksAgent: Bool { access.isPrivileged && !access.namesOtherRole }
 
     @discardableResult
     private func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {

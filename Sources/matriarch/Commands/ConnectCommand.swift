@@ -12,70 +12,94 @@ struct ConnectCommand {
     let configuration: Configuration
 
     private var access: PrimaryAccess { PrimaryAccess(configuration) }
+    private var conversation: Conversation {
+        Conversation(socketPath: access.controlSocket, invocation: invocation)
+    }
 
-    /// Becomes psql; returns only when it can't.
+    /// Becomes psql, or ends as psql does; returns only when it can't.
     func run() -> ExitCode {
-        var place: [String: String]
-        do { place = try access.parameters } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return .refused
-        }
         // These variables could send psql to another server, or make it refuse the primary.
         for name in ["PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"] { unsetenv(name) }
-        if let refusal = refusal(at: place) {
-            guard let other = otherWay(than: place, after: refusal) else { return .refused }
-            place = other
+        let arguments = PsqlArguments(invocation.rest)
+        let isOurs =
+            access.isPrivileged && !access.namesOtherRole && arguments.user == nil && !arguments.namesServer
+        let place: [String: String]
+        do { place = try access.parameters } catch {
+            Transcript.complain("matriarch: \(error)\n")
+            return (isOurs ? runAsAgent() : nil) ?? .refused
         }
+        var login = place
+        login["dbname"] = arguments.database ?? ChildProcess.ownEnvironment["PGDATABASE"] ?? place["dbname"]
+        guard isOurs, let refusal = Accounts.refusal(of: login, within: configuration.loginTime),
+            refusal.kind != .timedOut
+        else { return becomePsql(at: place) }
+        guard refusal.state != .cannotConnectNow else {
+            // The proxy has waited for a primary already. This is psql's status for a failed connection.
+            Transcript.complain("matriarch: \(refusal.serverMessage)\n")
+            exit(2)
+        }
+        Transcript.complain(
+            "matriarch: the login of \(configuration.operatorRole) is refused: \(refusal.serverMessage)\n")
+        if let code = runAsAgent() { return code }
+        let elsewhere = "set PGUSER to another role, or run this on the primary, where it needs no password"
+        guard refusal.message.contains("authentication failed") || refusal.state == SQLState("28P01") else {
+            Transcript.complain("matriarch: \(elsewhere)\n")
+            return becomePsql(at: place)
+        }
+        Transcript.complain(
+            "matriarch: give psql the present password, \(elsewhere). `matriarch password rotate operator` "
+                + "sets a new one\n")
+        unsetenv("PGPASSWORD")
+        return becomePsql(at: place.filter { $0.key != "password" })
+    }
+
+    private var psql: String {
+        let own = "\(configuration.postgresBinDirectory)/psql"
+        return Files.exists(own) ? own : "/usr/bin/psql"
+    }
+
+    private func export(_ place: [String: String]) {
         for (keyword, value) in place {
             // The caller's own database takes precedence. Its user and password are in `place` already.
             let isDatabase = keyword == "dbname"
             setenv(isDatabase ? "PGDATABASE" : "PG" + keyword.uppercased(), value, isDatabase ? 0 : 1)
         }
-        let psql = "\(configuration.postgresBinDirectory)/psql"
-        let path = Files.exists(psql) ? psql : "/usr/bin/psql"
-        let error = ChildProcess.become(path, ["psql"] + invocation.rest)
+    }
+
+    private func becomePsql(at place: [String: String]) -> ExitCode {
+        export(place)
+        let error = ChildProcess.become(psql, ["psql"] + invocation.rest)
         Transcript.complain("matriarch: could not run psql: \(error); install postgresql-client\n")
         return .refused
     }
 
-    /// Why Postgres refuses the stored password; nil when it does not, or psql is to use another login.
-    private func refusal(at place: [String: String]) -> PostgresError? {
-        let namesUser = invocation.rest.contains { $0.hasPrefix("-U") || $0.hasPrefix("--user") }
-        guard !access.isLoginGiven, !namesUser, place["password"] != nil else { return nil }
-        var login = place
-        if let database = ChildProcess.ownEnvironment["PGDATABASE"] { login["dbname"] = database }
-        // Without a primary it is psql that waits.
-        return Accounts.refusal(of: login, within: .seconds(3))
-    }
-
-    /// Says what psql tries in place of the stored password.
+    /// Runs psql as the agent's role at the primary's Unix socket, which no rule closes.
     ///
-    /// - Returns: nil when psql must not be run.
-    private func otherWay(than place: [String: String], after refusal: PostgresError) -> [String: String]? {
-        let conversation = Conversation(socketPath: access.controlSocket, invocation: invocation)
-        let status = conversation.status()
-        let problem = "matriarch: the stored login of \(configuration.operatorRole) is refused: "
-        Transcript.complain(problem + refusal.serverMessage + "\n")
-        if let status, status.primary == status.node, status.writable, access.isPrivileged {
-            guard becomeAgentsUser() else { return nil }
-            Transcript.complain(
-                "matriarch: connecting as \(configuration.adminRole), which needs no password\n")
-            return place.filter { $0.key != "password" }.merging([
-                "host": configuration.runtimeDirectory, "port": String(configuration.postgresPort),
-                "user": configuration.adminRole,
-            ]) { $1 }
+    /// - Returns: nil when there is no way there; the reason is printed.
+    private func runAsAgent() -> ExitCode? {
+        let place = [
+            "host": configuration.runtimeDirectory, "port": String(configuration.postgresPort),
+            "user": configuration.adminRole, "dbname": "postgres",
+        ]
+        let news = "matriarch: connecting as \(configuration.adminRole), which needs no password\n"
+        guard let status = conversation.status() else { return nil }
+        if status.primary == status.node, status.writable {
+            guard becomeAgentsUser() else { return .refused }
+            Transcript.complain(news)
+            return becomePsql(at: place)
         }
-        let primary = status?.primary.map { "the primary, \($0)," } ?? "the primary"
-        let elsewhere = "set PGUSER to another role, or run this on \(primary) where it needs no password"
-        guard refusal.message.contains("authentication failed") || refusal.state == SQLState("28P01") else {
-            // The rules may still allow the database that psql's arguments name.
-            Transcript.complain("matriarch: \(elsewhere)\n")
-            return place
+        let send: RelayedSession.Send = { [conversation] in conversation.progress(after: $0) }
+        do { try RelayedSession(send).end() } catch {
+            Transcript.complain("matriarch: \(error)\n")
+            return nil
         }
-        Transcript.complain(
-            "matriarch: give psql the present password, \(elsewhere). `matriarch password rotate operator` "
-                + "sets a new one\n")
-        return place.filter { $0.key != "password" }
+        Transcript.complain(news)
+        export(place)
+        let program = RelayedProgram(send: send, port: configuration.postgresPort)
+        do { exit(try program.run(psql, ["psql"] + invocation.rest)) } catch {
+            Transcript.complain("matriarch: could not run psql: \(error)\n")
+            return .refused
+        }
     }
 
     /// Peer authentication accepts only the agent's user, also in place of root.

@@ -77,8 +77,8 @@ struct AdoptedAccess {
         if old.hasPooler, client.dependsOnAddress { notes.append(PostgresInstance.poolerWarning.reason) }
         if !admitsOperator(client), let role = old.operatorRole {
             notes.append(
-                "the rules may not let \(role) in from \(ownAddress), as `matriarch connect` needs "
-                    + "it on a node that is not the primary")
+                "the rules may not let \(role) in from \(ownAddress), and `matriarch connect` then "
+                    + "connects as the agent's role")
         }
         return notes
     }

@@ -1,0 +1,49 @@
+/// What the arguments of psql say of its login.
+struct PsqlArguments: Equatable {
+    var database: String?
+    var user: String?
+    /// They name a server, or a connection string that may.
+    var namesServer = false
+
+    /// The options that take a value. psql also takes the beginning of a long name.
+    private static let options: [(letter: Character, name: String)] = [
+        ("d", "dbname"), ("U", "username"), ("h", "host"), ("p", "port"), ("c", "command"), ("f", "file"),
+        ("F", "field-separator"), ("L", "log-file"), ("o", "output"), ("P", "pset"),
+        ("R", "record-separator"), ("T", "table-attr"), ("v", "set"), ("v", "variable"),
+    ]
+
+    init(_ words: [String]) {
+        var (rest, operands) = (words[...], [String]())
+        while let word = rest.popFirst() {
+            if word == "--" {
+                operands += rest
+                break
+            } else if word.hasPrefix("--") {
+                let parts = word.dropFirst(2).split(
+                    separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+                guard let option = Self.options.first(where: { $0.name.hasPrefix(parts[0]) }) else {
+                    continue
+                }
+                take(option.letter, parts.count == 2 ? String(parts[1]) : rest.popFirst())
+            } else if word.hasPrefix("-") {
+                guard let index = word.firstIndex(where: Self.options.map(\.letter).contains) else {
+                    continue
+                }
+                let attached = word[index...].dropFirst()
+                take(word[index], attached.isEmpty ? rest.popFirst() : String(attached))
+            } else {
+                operands.append(word)
+            }
+        }
+        for operand in operands where database == nil || user == nil {
+            take(database == nil ? "d" : "U", operand)
+        }
+    }
+
+    private mutating func take(_ letter: Character, _ value: String?) {
+        if letter == "U" { user = value }
+        if letter == "d" { database = value }
+        let isString = letter == "d" && value.map { $0.contains("=") || $0.contains("://") } == true
+        if letter == "h" || letter == "p" || isString { namesServer = true }
+    }
+}

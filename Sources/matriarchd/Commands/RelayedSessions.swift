@@ -1,0 +1,114 @@
+import Config
+import Consensus
+import FoundationEssentials
+import Glibc
+import Platform
+import Postgres
+import Supervision
+
+/// The primary's end of the sessions that the agents carry for `matriarch connect` (`RelayStep`).
+///
+/// Each is a connection to the Unix socket, where peer authentication admits the agent's role.
+final class RelayedSessions {
+    /// Each keeps up to two of the places on the asking agent's control socket.
+    private static let mostAtOnce = 8
+    /// A session whose command has not been heard for this long is closed.
+    private static let keepFor = Duration.seconds(30)
+
+    private final class Connection {
+        let fd: Int32
+        var askedAt = BootClock.now()
+        /// Answers the read that waits.
+        var wake: (() -> Void)?
+
+        init(fd: Int32) { self.fd = fd }
+    }
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    private var connections: [String: Connection] = [:]
+
+    init(node: any NodeView, loop: EventLoop) {
+        self.node = node
+        self.loop = loop
+    }
+
+    func take(_ step: RelayStep, _ reply: @escaping (AccountProgress) -> Void) {
+        if step.relay == .open { return reply(open()) }
+        guard let ticket = step.ticket, let connection = connections[ticket] else {
+            return reply(AccountProgress(.forgotten))
+        }
+        connection.askedAt = BootClock.now()
+        switch step.relay {
+        case .read: awaitBytes(connection, reply)
+        case .write: reply(Self.write(step.bytes, to: connection))
+        case .open, .close:
+            end(ticket)
+            reply(AccountProgress(.lastPart))
+        }
+    }
+
+    private func open() -> AccountProgress {
+        let (me, configuration) = (node.settings.member.id, node.configuration)
+        guard node.openPrimary == me else {
+            return AccountProgress(.notNow, "\(me) is not a primary that takes writes")
+        }
+        guard connections.count < Self.mostAtOnce else {
+            return AccountProgress(.notNow, "\(me) carries \(Self.mostAtOnce) such sessions already")
+        }
+        let ticket = SecureRandom.key()
+        let path = "\(configuration.runtimeDirectory)/.s.PGSQL.\(configuration.postgresPort)"
+        do { connections[ticket] = Connection(fd: try Sockets.connect(to: .unix(path))) } catch {
+            return AccountProgress(.notNow, "\(me): \(error)")
+        }
+        endWhenIdle(ticket)
+        return AccountProgress(.ticket, ticket)
+    }
+
+    private func end(_ ticket: String) {
+        guard let connection = connections.removeValue(forKey: ticket) else { return }
+        connection.wake.take()?()
+        close(connection.fd)
+    }
+
+    private func endWhenIdle(_ ticket: String) {
+        guard let askedAt = connections[ticket]?.askedAt else { return }
+        let limit = askedAt + Self.keepFor.nanoseconds
+        guard BootClock.now() < limit else { return end(ticket) }
+        loop.at(limit) { [weak self] in self?.endWhenIdle(ticket) }
+    }
+
+    private func awaitBytes(_ connection: Connection, _ reply: @escaping (AccountProgress) -> Void) {
+        connection.wake.take()?()
+        do { try loop.watch(connection.fd, .read) { _ in connection.wake.take()?() } } catch {
+            return reply(AccountProgress(.lastPart, "\(error)"))
+        }
+        let timer = loop.at(BootClock.now() + AccountJobs.longestWait.nanoseconds) {
+            connection.wake.take()?()
+        }
+        connection.wake = { [loop, fd = connection.fd] in
+            loop.cancel(timer)
+            loop.unwatch(fd)
+            reply(Self.read(fd))
+        }
+    }
+
+    private static func read(_ fd: Int32) -> AccountProgress {
+        var room = [UInt8](repeating: 0, count: RelayStep.mostBytes)
+        switch room.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
+        case .bytes(let count): return AccountProgress(.part, Data(room[..<count]).base64EncodedString())
+        case .wouldBlock: return AccountProgress(.running)
+        case .closed, nil: return AccountProgress(.lastPart)
+        }
+    }
+
+    private static func write(_ text: String?, to connection: Connection) -> AccountProgress {
+        guard let bytes = Data(base64Encoded: text ?? "") else { return AccountProgress(.lastPart) }
+        if bytes.isEmpty { return AccountProgress(.running, "0") }
+        switch try? Sockets.write(connection.fd, [UInt8](bytes)) {
+        case .bytes(let count): return AccountProgress(.running, String(count))
+        case .wouldBlock: return AccountProgress(.running, "0")
+        case .closed, nil: return AccountProgress(.lastPart)
+        }
+    }
+}
