@@ -37,6 +37,7 @@ struct Conversation {
         var accepted: Accepted?
         var (code, complaint) = hear(command ?? invocation.entry.id, arguments, silence: silence) {
             answer in
+            if case .line(let progress) = answer { tell(progress) }
             guard case .data(let json) = answer else { return }
             accepted = (try? JSONDecoder().decode(CommandAnswer.self, from: Data(json)))
                 .map { Accepted(answer: $0, json: json) }

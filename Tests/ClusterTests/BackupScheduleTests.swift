@@ -55,10 +55,6 @@ extension RealPostgres {
         private func switchOverAmidBackup(_ herd: Herd, to heir: HerdNode) throws {
             let former = try herd.primary()
             let (command, process) = try herd.heldBackup(askedOn: former)
-            // A backup begins with two WAL switches, so the heir's last report may be a whole segment behind.
-            try herd.until("\(heir.name) has caught up") {
-                try former.command("switchover", "--to", heir.name, "--dry-run").status == 0
-            }
             try former.order("switchover", "--to", heir.name)
             try herd.until("the former primary's pgBackRest is gone") { !Processes.isAlive(process) }
             let outcome = try command.outcome(in: herd)

@@ -52,8 +52,8 @@ extension RealPostgres {
         private func createAndSwitchOver(_ stage: SlotStage) throws {
             let primary = try stage.herd.primary()
             try stage.create("late")
-            let outcome = try primary.command("switchover")
-            #expect(outcome.status != 0)
+            // It waits until a standby carries the slot, or is abandoned when the slot is first listed.
+            _ = try primary.command("switchover", within: Arena.patience * 2)
             #expect(try stage.slots().contains("late"))
         }
 

@@ -163,9 +163,7 @@ extension RealPostgres {
             try herd.primary().order("upgrade", "finish")
             _ = try run("insert into notes values (2)")
             try herd.expectSound(on: NewPostgres.major)
-            try herd.until("a switchover keeps the slot", within: Arena.patience) {
-                try herd.primary().command("switchover").status == 0
-            }
+            try herd.primary().order("switchover")
             let changes = "select string_agg(data, ',') from pg_logical_slot_get_changes('app', null, null) "
             #expect(
                 try run(changes + "where data like '%notes%'") == "table public.notes: INSERT: n[integer]:2")

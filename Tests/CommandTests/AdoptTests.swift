@@ -50,10 +50,8 @@ extension BadInput {
 
             try spare.start()
             try herd.until(.whole([node.name, spare.name]), within: LoneNode.patience)
-            // Once it is valid it connects again, under another name.
-            try herd.until("it hands over", within: LoneNode.patience) {
-                try node.command("switchover", "--to", spare.name).status == 0
-            }
+            let handed = try node.command("switchover", "--to", spare.name)
+            #expect(handed.status == 0, "\(handed.error)")
             try herd.until(.primary(is: spare.name), within: LoneNode.patience)
             #expect(
                 try Session(node.entrance, within: .seconds(5)).value("select number from treasure") == "42")

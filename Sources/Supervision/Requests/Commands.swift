@@ -3,6 +3,10 @@ import Consensus
 /// Routes an operator's command to the member that handles it, and answers it.
 extension Node {
     mutating func take(_ command: Command, _ request: RequestID) {
+        switch command {
+        case .switchover, .signalSwitchover: requests.willBeRepeated(request)
+        default: break
+        }
         switch command.route {
         case .leader: ask(command, request)
         case .member(me): takeRestart(.request(request))
@@ -17,7 +21,8 @@ extension Node {
     }
 
     mutating func answer(_ request: RequestID, _ answer: CommandAnswer) {
-        if answer.verdict != .accepted {
+        let isWaitedOut = requests.takeRepeated(request) && answer.verdict == .tryAgain
+        if answer.verdict != .accepted, !isWaitedOut {
             record(.refused, .warning, "a command was not carried out: \(answer.reason ?? "no reason given")")
         }
         emit(.answer(request, answer))

@@ -28,6 +28,14 @@ struct Requests: Sendable {
     /// Commands whose answer another node owes.
     private var forwarded: [(request: RequestID, id: UInt64, until: Instant)] = []
     private var nextID: UInt64 = 1
+    /// Requests that the agent repeats after `tryAgain`. It records that answer itself if it gives up.
+    private var repeated: [RequestID] = []
+
+    mutating func willBeRepeated(_ request: RequestID) { repeated.append(request) }
+
+    mutating func takeRepeated(_ request: RequestID) -> Bool {
+        repeated.firstIndex(of: request).map { repeated.remove(at: $0) } != nil
+    }
 
     /// - Returns: the id that the answer will bear; nil when too many commands are waiting.
     mutating func forward(_ request: RequestID, until: Instant) -> UInt64? {

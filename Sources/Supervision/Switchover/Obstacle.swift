@@ -17,8 +17,8 @@ struct Obstacle: Sendable {
     }
 
     let scope: Scope
-    /// Whether the member's agent clears the obstacle by itself, so that a command may be tried again.
-    let passes: Bool
+    /// Whether the obstacle, where it applies, ends without an operator, so that a command waits for that.
+    private(set) var passes: @Sendable (Node, Member, ClusterDocument) -> Bool
     /// A sentence about the member; nil when the obstacle does not apply.
     let text: @Sendable (Node, Member, ClusterDocument) -> String?
 
@@ -27,8 +27,26 @@ struct Obstacle: Sendable {
         _ text: @escaping @Sendable (Node, Member, ClusterDocument) -> String?
     ) {
         self.scope = scope
-        self.passes = passes
+        self.passes = { _, _, _ in passes }
         self.text = text
+    }
+
+    private func passing(where condition: @escaping @Sendable (Node, Member, ClusterDocument) -> Bool)
+        -> Obstacle
+    {
+        var obstacle = self
+        obstacle.passes = condition
+        return obstacle
+    }
+
+    /// Whether a reason of `unfitToTakeOver` ends by itself. Members of every release report it as text only.
+    static func passes(unfit reason: String) -> Bool {
+        let withoutData: [DataState] = [.none, .cloning, .rewinding, .joining]
+        let beginnings = [
+            "it has just started", "the guard does not answer", "no cluster yet", "not a member",
+            "the cluster knows it at", "a rewind of its data was interrupted",
+        ]
+        return (beginnings + withoutData.map { "it \($0.condition)" }).contains { reason.hasPrefix($0) }
     }
 
     static let all = onRecord + inItsState
@@ -53,7 +71,7 @@ struct Obstacle: Sendable {
         Obstacle(.unlessNamed) { _, member, document in
             if document.voters.contains(member.id) || member.isLeaving || document.bars(member) { return nil }
             return "\(member.id) is not a voter (`matriarch switchover --to \(member.id)` makes it one)"
-        },
+        }.passing { _, member, document in document.reasonNotToVote(member.id) == nil },
         Obstacle { _, member, document in
             if document.voters.contains(member.id) || !member.isLeaving { return nil }
             return "\(member.id) is being removed"
@@ -71,6 +89,8 @@ struct Obstacle: Sendable {
                 return nil
             }
             return "\(member.id) can't lead: \(unfit)"
+        }.passing { node, member, _ in
+            node.freshReport(of: member.id)?.unfit.map(Obstacle.passes(unfit:)) ?? false
         },
         Obstacle(passes: true) { node, member, document in
             guard let report = node.freshReport(of: member.id), report.dataState != .valid,
@@ -83,21 +103,24 @@ struct Obstacle: Sendable {
                 node.freshReport(of: member.id)?.dataState == .valid, !document.bars(member)
             else { return nil }
             return "\(member.id) is not a synchronous standby yet: acknowledged writes could be lost"
-        },
-        Obstacle(.whileStreaming, passes: true) { node, member, _ in
+        }.passing { _, member, _ in !member.tags.contains("nosync") },
+        Obstacle(.whileStreaming) { node, member, _ in
             guard let report = node.freshReport(of: member.id), report.dataState == .valid else { return nil }
             return report.streaming ? nil : "\(member.id) is not streaming"
-        },
-        Obstacle { node, member, document in
-            guard let report = node.freshReport(of: member.id), report.dataState == .valid,
-                let newest = node.newestKnown, let theirs = report.position
-            else { return nil }
-            let lag = theirs.lsn.behind(newest.lsn)
-            guard lag > document.maximumLagOnFailover else { return nil }
-            return "\(member.id) is \(lag) bytes behind, more than maximum_lag_on_failover "
-                + "(\(document.maximumLagOnFailover))"
-        },
+        }.passing { node, member, _ in node.freshReport(of: member.id)?.state != .failed },
+        lag,
     ]
+
+    /// After a WAL switch each standby is up to a segment behind until its next report.
+    static let lag = Obstacle(passes: true) { node, member, document in
+        guard let report = node.freshReport(of: member.id), report.dataState == .valid,
+            let newest = node.newestKnown, let theirs = report.position
+        else { return nil }
+        let lag = theirs.lsn.behind(newest.lsn)
+        guard lag > document.maximumLagOnFailover else { return nil }
+        return "\(member.id) is \(lag) bytes behind, more than maximum_lag_on_failover "
+            + "(\(document.maximumLagOnFailover))"
+    }
 }
 
 extension Node {
@@ -119,12 +142,22 @@ extension Node {
         return nil
     }
 
-    /// Whether only temporary obstacles keep a member, if named, from taking over in `region`.
-    func isAboutToBeAble(_ member: MemberID, in region: String) -> Bool {
+    /// Whether only temporary obstacles keep a member from taking over in `region`.
+    func isAboutToBeAble(_ member: MemberID, in region: String, isNamed: Bool = true) -> Bool {
         guard var document, let member = document.member(member) else { return false }
         document.primaryRegion = region
-        let found = Obstacle.all.filter { $0.scope != .unlessNamed && $0.text(self, member, document) != nil }
-        return !found.isEmpty && found.allSatisfy(\.passes)
+        let found = Obstacle.all.filter {
+            (!isNamed || $0.scope != .unlessNamed) && $0.text(self, member, document) != nil
+        }
+        return !found.isEmpty && found.allSatisfy { $0.passes(self, member, document) }
+    }
+
+    /// Whether the member streams, and only its lag keeps it from taking over in `region`.
+    func isCatchingUp(_ member: MemberID, in region: String) -> Bool {
+        guard let document, let record = document.member(member),
+            let lag = Obstacle.lag.text(self, record, document)
+        else { return false }
+        return refusal(of: member, unlessVoter: false, in: region) == lag
     }
 
     /// The member's last report, if the member is reachable.

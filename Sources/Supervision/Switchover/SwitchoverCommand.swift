@@ -4,9 +4,10 @@ import Consensus
 extension Node {
     mutating func takeSignal(_ request: RequestID) {
         if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
-        if let unfit = unfitToTakeOver { return refuse(request, "\(me) can't take over: \(unfit)") }
-        if store.data.state != .valid {
-            return refuse(request, "\(me) can't take over: it \(store.data.state.condition)")
+        let lacksData = store.data.state == .valid ? nil : "it \(store.data.state.condition)"
+        if let unfit = unfitToTakeOver ?? lacksData {
+            let reason = "\(me) can't take over: \(unfit)"
+            return answer(request, Obstacle.passes(unfit: unfit) ? .tryAgain(reason) : .refused(reason))
         }
         ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
     }
@@ -41,18 +42,18 @@ extension Node {
                 .compactMap { refusalUnnamed(of: $0.id, in: region) }
             let text = why.isEmpty ? "there is no other member" : why.joined(separator: "; ")
             let reason = "no member can take over: \(text)"
-            let passes = document.members.contains { isAboutToBeAble($0.id, in: region) }
+            let passes = document.members.contains { isAboutToBeAble($0.id, in: region, isNamed: isMoving) }
             return passes ? .tryAgain(reason) : .refused(reason)
         }
         let ready = candidates.filter { backlog(of: $0) == nil }
         let target =
             wanted ?? ready.first { slotsLeft(behindBy: $0) == nil } ?? ready.first ?? candidates.first ?? me
-        if let why = refusal(of: target, unlessVoter: false, in: region) ?? backlog(of: target) {
+        if let why = refusal(of: target, unlessVoter: false, in: region) {
             let home = document.member(target)?.region ?? region
             let way = home == region ? "" : ": `matriarch region move \(home)` takes the leadership there"
             return isAboutToBeAble(target, in: region) ? .tryAgain(why) : .refused(why + way)
         }
-        if let why = slotsLeft(behindBy: target) { return .tryAgain(why) }
+        if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
         if dryRun { return CommandAnswer(verdict: .accepted, lines: steps, target: target) }
         var next = document
@@ -112,8 +113,13 @@ extension Node {
     private func switchoverBlocked(_ document: ClusterDocument) -> String? {
         if !writesAsPrimary || !isOpen { return "\(me) is not open as primary yet (rule \(decision.rule))" }
         if switchover.isRunning || document.switchover != nil { return "a switchover is under way" }
-        if document.upgrade?.phase.isUndecided == true { return "an upgrade is under way" }
+        if document.isUpgradeUndecided { return "an upgrade is under way" }
         if isDocumentChanging(document) { return "another change of the cluster is being committed" }
         return nil
     }
+}
+
+extension ClusterDocument {
+    /// A major upgrade is under way, so the primary must stay.
+    public var isUpgradeUndecided: Bool { upgrade?.phase.isUndecided == true }
 }

@@ -50,6 +50,7 @@ extension Rule {
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             if node.report(of: run.target)?.report.streaming != true { return true }
+            if node.awaitsCatchUp(run) { return true }
             if node.document?.durability.isQuorum == true, node.document?.canCount(run.target) != true {
                 return true
             }
@@ -136,10 +137,21 @@ extension Node {
         document?.standbysLeftBehind(successor: switchover.run?.target) ?? []
     }
 
+    private static let reconnectTime = Duration.seconds(5)
+
+    /// A target that falls behind during a long checkpoint, as it does at each WAL switch, is waited for.
+    fileprivate func awaitsCatchUp(_ run: Switchover.Run) -> Bool {
+        guard now - run.startedAt > Node.reconnectTime, let region = document?.wantedRegion else {
+            return false
+        }
+        return isCatchingUp(run.target, in: region)
+    }
+
     /// A reconnecting target, as each standby is once after its clone, is waited for while clients keep
     /// writing.
     fileprivate func refusalToGoOn(with run: Switchover.Run) -> String? {
-        let isReconnecting = isRegionReconnecting || now - run.startedAt <= .seconds(5)
+        if awaitsCatchUp(run) { return nil }
+        let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
         if isReconnecting, isReachable(run.target), report(of: run.target)?.report.unfit == nil {
             return nil
         }

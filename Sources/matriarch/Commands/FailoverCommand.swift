@@ -12,6 +12,7 @@ struct FailoverCommand {
     private static let timeout: Int64 = 60_000_000_000
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
     private static let regionMoveTimeout: Int64 = 120_000_000_000
+    private static let listeningTime: Int64 = 3_000_000_000
     private static let pollInterval: Int64 = 50_000_000
     let conversation: Conversation
     private var invocation: Invocation { conversation.invocation }
@@ -22,7 +23,7 @@ struct FailoverCommand {
         if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
         if invocation.has("abort") { return ScheduleCommand(conversation).abortSwitchover() }
         var poller = StatusPoller(conversation)
-        guard let before = poller.poll() else { return poller.code }
+        guard let before = firstStatus(&poller) else { return poller.code }
         if !before.writable, invocation.has("force") {
             return ForceCommand(conversation, before: before).run()
         }
@@ -43,10 +44,23 @@ struct FailoverCommand {
         return invocation.has("dry-run") ? tellPlan(accepted) : follow(accepted.answer, from: before)
     }
 
+    /// An agent that has just started knows of no primary until it has heard the other members.
+    private func firstStatus(_ poller: inout StatusPoller) -> StatusReport? {
+        let end = BootClock.now() + FailoverCommand.listeningTime
+        while let report = poller.poll() {
+            let others = report.members.filter { $0.name != report.node }
+            let isListening = !others.isEmpty && others.allSatisfy { $0.ageMilliseconds == nil }
+            guard report.primary == nil, isListening, BootClock.now() < end else { return report }
+            BootClock.sleep(nanoseconds: FailoverCommand.pollInterval)
+        }
+        return nil
+    }
+
     /// The arguments for the agent. A healthy primary needs no `--force`, but a target that is named with it
     /// may be in any region.
     private func arguments(_ before: StatusReport) -> [String: String] {
         var arguments = conversation.agentArguments
+        arguments["no-wait"] = invocation["no-wait"]
         guard arguments.removeValue(forKey: "force") != nil else { return arguments }
         let home = before.region(of: invocation["to"])
         if let home, home != before.primaryRegion { arguments["region"] = home }

@@ -81,8 +81,8 @@ struct RestartCommand {
             guard waited == .done else { return stopped(at: name, waited) }
         }
         if !replicas.isEmpty {
-            // A restarted replica must confirm its logical slots again. If none does in time, the refusal of
-            // the switchover gives the reason.
+            // A restarted replica must confirm its logical slots again, which may take longer than a
+            // switchover waits. If none does in time, the refusal of the switchover gives the reason.
             _ = wait { report in
                 report.members.contains { replicas.contains($0.name) && $0.unprotectedSlots.isEmpty }
             }

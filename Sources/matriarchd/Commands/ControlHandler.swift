@@ -24,6 +24,8 @@ final class ControlHandler: ControlServerDelegate {
 
     private var followers: [ControlRequestID: EventFollower] = [:]
     private var isAsking = false
+    /// The clients that wait for a switchover to begin.
+    private var switching: Set<ControlRequestID> = []
 
     init(
         node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: Helpers,
@@ -95,7 +97,10 @@ final class ControlHandler: ControlServerDelegate {
         }
     }
 
-    func controlClientLeft(_ id: ControlRequestID) { followers[id] = nil }
+    func controlClientLeft(_ id: ControlRequestID) {
+        followers[id] = nil
+        switching.remove(id)
+    }
 
     private func status(_ call: ControlCall) {
         call.reply(DatedStatus(node.status()))
@@ -248,12 +253,18 @@ final class ControlHandler: ControlServerDelegate {
         let command = Command.switchover(
             target: target, region: call.arguments["region"], dryRun: call.arguments["dry-run"] != nil,
             reason: "command")
-        helpers.inquiries.unlogged { warnings in
-            call.request(command) { answer in
+        switching.insert(call.id)
+        helpers.inquiries.unlogged { [self] warnings in
+            let wish = SwitchoverWaits.Wish(command) { [self] answer in
+                switching.remove(call.id)
                 var answer = answer
                 if answer.target != nil { answer.lines += warnings.map { "warning: " + $0 } }
                 call.conclude(answer)
             }
+            wish.mayWait = call.arguments["dry-run"] == nil && call.arguments["no-wait"] == nil
+            wish.progress = { call.server?.send(call.id, line: "INFO: " + $0) }
+            wish.isWanted = { [self] in switching.contains(call.id) }
+            helpers.switchovers.submit(wish)
         }
     }
 

@@ -15,8 +15,6 @@ final class ScheduleKeeper {
         case waiting
         /// The document of that version is without the command.
         case taking(ScheduledCommand, Version)
-        /// The cluster was not ready for the switchover.
-        case retrying(ScheduledCommand, attempts: Int)
         /// The document of that version holds the switchover.
         case switching(ScheduledCommand, to: MemberID, Version)
     }
@@ -25,18 +23,19 @@ final class ScheduleKeeper {
     private static let mostLateness: Int64 = 600
     /// The wall clock may be set at any moment, so it is read this often, in nanoseconds.
     private static let interval: Int64 = 1_000_000_000
-    private static let retryInterval: Int64 = 5_000_000_000
-    private static let mostAttempts = 12
 
     private let node: any NodeView
     private let loop: EventLoop
+    private let switchovers: SwitchoverWaits
     var request: NodeRequest = { _, _ in }
     var tell: (EventRecord.Level, String) -> Void = { _, _ in }
 
     private var stage = Stage.idle
     private var timer: TimerID?
 
-    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+    init(node: any NodeView, loop: EventLoop, switchovers: SwitchoverWaits) {
+        (self.node, self.loop, self.switchovers) = (node, loop, switchovers)
+    }
 
     private var me: MemberID { node.settings.member.id }
 
@@ -47,7 +46,6 @@ final class ScheduleKeeper {
         switch stage {
         case .idle: guard node.document?.scheduled.isEmpty == false, node.openPrimary == me else { return }
         case .waiting: return
-        case .retrying: pause = Self.retryInterval
         case .taking: pause /= 10
         case .switching: break
         }
@@ -63,7 +61,6 @@ final class ScheduleKeeper {
         case .idle: takeNext()
         case .waiting: break
         case .taking(let command, let version): begin(command, once: version)
-        case .retrying(let command, let attempts): switchOver(command, attempts: attempts)
         case .switching(let command, let target, let version):
             let status = node.status()
             guard status.document.map({ $0 >= version }) == true, status.switchoverTo == nil, status.writable,
@@ -99,7 +96,7 @@ final class ScheduleKeeper {
             return end(command, .warning, "is dropped: \(reason)")
         }
         switch command.kind {
-        case .switchover: switchOver(command, attempts: 0)
+        case .switchover: switchOver(command)
         case .restart: restart(command)
         }
     }
@@ -114,7 +111,7 @@ final class ScheduleKeeper {
         tell(level, "the \(command.text) that was scheduled for \(command.date) \(outcome)")
     }
 
-    private func switchOver(_ command: ScheduledCommand, attempts: Int) {
+    private func switchOver(_ command: ScheduledCommand) {
         guard let primary = node.document?.primaryMember, primary == me else {
             return end(command, .warning, "is dropped: \(me) is not the primary any more")
         }
@@ -122,11 +119,9 @@ final class ScheduleKeeper {
         stage = .waiting
         let order = Command.switchover(
             target: command.member, region: command.region, dryRun: false, reason: "schedule")
-        request(order) { [weak self] answer in
+        let wish = SwitchoverWaits.Wish(order) { [weak self] answer in
             guard let self else { return }
-            if answer.verdict == .tryAgain, attempts + 1 < Self.mostAttempts {
-                stage = .retrying(command, attempts: attempts + 1)
-            } else if answer.verdict != .accepted {
+            if answer.verdict != .accepted {
                 end(command, .warning, "failed: \(answer.reason ?? "no reason given")")
             } else if let target = answer.target, let version = answer.document {
                 stage = .switching(command, to: target, version)
@@ -134,6 +129,7 @@ final class ScheduleKeeper {
                 end(command, .notice, "is not needed: \(answer.lines.joined(separator: "; "))")
             }
         }
+        switchovers.submit(wish)
     }
 
     private func restart(_ command: ScheduledCommand) {

@@ -88,6 +88,8 @@ final class Agent {
         secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
         helpers.backups.submit { [unowned self] in request($0, $1) }
+        helpers.switchovers.request = { [unowned self] in request($0, $1) }
+        helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
         helpers.schedule.request = { [unowned self] in request($0, $1) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         executor.parcels = helpers.upgrade.parcels.fetch

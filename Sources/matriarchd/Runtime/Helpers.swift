@@ -19,6 +19,7 @@ struct Helpers {
     let accounts: AccountHandler
     let backups: Backups
     let upgrade: UpgradeHandler
+    let switchovers: SwitchoverWaits
     let schedule: ScheduleKeeper
     let questionHandler: PeerQuestionHandler
 
@@ -41,7 +42,8 @@ struct Helpers {
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
         backups = Backups(node: node, loop: loop, peers: peers)
         upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
-        schedule = ScheduleKeeper(node: node, loop: loop)
+        switchovers = SwitchoverWaits(node: node, loop: loop)
+        schedule = ScheduleKeeper(node: node, loop: loop, switchovers: switchovers)
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
             inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,

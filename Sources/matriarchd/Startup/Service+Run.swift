@@ -66,11 +66,12 @@ extension Service {
             manager?.tell("STOPPING=1")
             agent.request(.stop) { _ in }
         case SIGUSR1:
-            agent.request(.signalSwitchover) { answer in
+            let wish = SwitchoverWaits.Wish(.signalSwitchover) { answer in
                 guard answer.verdict != .accepted else { return }
                 let why = answer.reason ?? "no reason given"
                 Log.warning("SIGUSR1: no switchover: \(why)")
             }
+            agent.helpers.switchovers.submit(wish)
         case SIGHUP: reload(agent)
         case SIGUSR2: replaceBinary(agent.loop)
         default: break

@@ -1,0 +1,119 @@
+import Consensus
+import Platform
+import Supervision
+
+/// Asks the node for a switchover, and asks again for a bounded time while what is in the way ends by itself.
+/// Commands, SIGUSR1 and the schedule all come here.
+final class SwitchoverWaits {
+    /// One wish for a switchover, until its last answer.
+    final class Wish {
+        let command: Command
+        /// False when the first answer is the last.
+        var mayWait = true
+        /// Takes the lines that say what is waited for.
+        var progress: (String) -> Void = { Log.notice("switchover: \($0)") }
+        /// False once the asker has left, so that no switchover comes as a surprise later.
+        var isWanted: () -> Bool = { true }
+
+        fileprivate let done: (CommandAnswer) -> Void
+        fileprivate let began = Agent.now()
+        /// The primary that the wish is about.
+        fileprivate var primary: MemberID?
+        fileprivate var wasPrimaryOnRecord = false
+        /// The last line's reason without its numbers, which change with each answer.
+        fileprivate var told: (words: String, at: Instant)?
+
+        init(_ command: Command, done: @escaping (CommandAnswer) -> Void) {
+            (self.command, self.done) = (command, done)
+        }
+    }
+
+    private static let interval = Duration.milliseconds(200)
+    private static let reminderInterval = Duration.seconds(10)
+    /// An agent that was started a moment ago is heard within this time. Until then it looks like a lost one.
+    private static let arrivalTime = Duration.seconds(3)
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    var request: NodeRequest = { _, _ in }
+    /// Records that a wish was given up.
+    var tell: (String) -> Void = { _ in }
+
+    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+
+    private var me: MemberID { node.settings.member.id }
+
+    /// Longer than the boot wait, which is a little more than a lease.
+    private var timeout: Duration { max(.seconds(60), (node.document?.lease ?? .zero) * 2) }
+
+    func submit(_ wish: Wish) {
+        wish.primary = node.openPrimary
+        wish.wasPrimaryOnRecord = node.document?.primaryMember == me
+        attempt(wish)
+    }
+
+    private func attempt(_ wish: Wish) {
+        if wish.mayWait, Agent.now() - wish.began < Self.arrivalTime, let absent = absentee(for: wish) {
+            return wait(wish, for: "\(absent) is not reachable", atMost: Self.arrivalTime)
+        }
+        request(wish.command) { [self] answer in
+            guard answer.verdict == .tryAgain else { return wish.done(answer) }
+            let reason = answer.reason ?? "no reason given"
+            guard wish.mayWait, !isOvertaken(wish) else { return giveUp(wish, reason) }
+            guard Agent.now() - wish.began < timeout else {
+                return giveUp(wish, "no switchover within \(timeout.milliseconds / 1000) s: \(reason)")
+            }
+            wait(wish, for: reason, atMost: timeout)
+        }
+    }
+
+    private func wait(_ wish: Wish, for reason: String, atMost limit: Duration) {
+        let (now, seconds) = (Agent.now(), limit.milliseconds / 1000)
+        let words = reason.filter { !$0.isNumber }
+        if wish.told?.words != words {
+            wish.progress("waiting up to \(seconds) s: \(reason)")
+            wish.told = (words, now)
+        } else if let last = wish.told?.at, now - last >= Self.reminderInterval {
+            let waited = (now - wish.began).milliseconds / 1000
+            wish.progress("still waiting after \(waited) of \(seconds) s: \(reason)")
+            wish.told = (words, now)
+        }
+        loop.at((now + Self.interval).nanoseconds) { [self] in
+            guard wish.isWanted() else { return giveUp(wish, "it was interrupted while it waited: \(reason)") }
+            guard !isOvertaken(wish) else { return giveUp(wish, reason) }
+            attempt(wish)
+        }
+    }
+
+    private func giveUp(_ wish: Wish, _ reason: String) {
+        tell("a command was not carried out: \(reason)")
+        wish.done(CommandAnswer(verdict: .tryAgain, reason: reason))
+    }
+
+    /// Whether something else decides who is primary. A switchover after that might undo it.
+    private func isOvertaken(_ wish: Wish) -> Bool {
+        guard let document = node.document else { return false }
+        if document.switchover != nil { return true }
+        let status = node.status()
+        if status.paused || document.isUpgradeUndecided { return true }
+        if let primary = wish.primary { return node.openPrimary != primary }
+        wish.primary = node.openPrimary
+        return wish.primary == me && !wish.wasPrimaryOnRecord
+    }
+
+    /// The target, or one of the standbys if none is named, when only members that are away could take over.
+    private func absentee(for wish: Wish) -> String? {
+        var target: String?
+        switch wish.command {
+        case .switchover(let named, _, _, _): target = named?.name
+        default: guard node.openPrimary == me else { return nil }
+        }
+        let status = node.status()
+        guard let primary = status.primary, !status.paused, status.switchoverTo == nil else { return nil }
+        let wanted = status.members.filter { member in
+            member.name != primary && (target ?? member.name) == member.name
+                && node.document?.member(MemberID(member.name))?.kind == .data
+        }
+        return wanted.allSatisfy { !$0.reachable || $0.state == .stopped } ? wanted.first?.name : nil
+    }
+}
