@@ -8,10 +8,13 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 struct cmicrohttp_server {
     struct MHD_Daemon *daemon;
     struct cmicrohttp_settings settings;
+    // The library has given the listener back, and does not close it.
+    bool is_quiet;
 };
 
 // From the first call for a request to its end.
@@ -106,8 +109,13 @@ struct cmicrohttp_server *cmicrohttp_start(const struct cmicrohttp_settings *set
     return NULL;
 }
 
+void cmicrohttp_quiesce(struct cmicrohttp_server *server) {
+    if (!server->is_quiet) server->is_quiet = MHD_quiesce_daemon(server->daemon) != MHD_INVALID_SOCKET;
+}
+
 void cmicrohttp_stop(struct cmicrohttp_server *server) {
     MHD_stop_daemon(server->daemon);
+    if (server->is_quiet) close(server->settings.listener);
     free(server);
 }
 

@@ -40,6 +40,10 @@ public final class HTTPServer {
 
     private let context: Context
     private var servers: [OpaquePointer] = []
+    /// The servers that accept no more connections.
+    private var retired: [OpaquePointer] = []
+    /// The listening sockets. Each server has a duplicate of one.
+    public private(set) var listeners: [Int32] = []
     /// The port that is listened on; of use when 0 was asked for.
     public private(set) var port: UInt16
 
@@ -47,10 +51,13 @@ public final class HTTPServer {
     ///
     /// - Parameters:
     ///   - listen: `*` for all of IPv4 and IPv6, or one numeric address.
+    ///   - inherited: listening sockets of a previous agent. Those at other addresses are closed.
+    ///   - isPaused: clients wait in the kernel's queue until `resume`.
     ///   - log: asked for places in the log; called on the server's threads, MUST not block.
     ///   - report: the newest report; called on the server's threads, MUST not block.
     public init(
-        listen: String, port: UInt16, log: LogSource? = nil, report: @escaping @Sendable () -> HTTPReport
+        listen: String, port: UInt16, inherited: [Int32] = [], isPaused: Bool = false, log: LogSource? = nil,
+        report: @escaping @Sendable () -> HTTPReport
     ) throws(StartError) {
         context = Context(report: report, log: log)
         self.port = port
@@ -61,7 +68,16 @@ public final class HTTPServer {
                     description: "listen_address = \(listen): must be * or a numeric IP address", code: EINVAL
                 )
             }
-            for address in addresses { try start(on: address.on(port: self.port)) }
+            var kept: [Int32] = []
+            for listener in inherited {
+                let isWanted = Sockets.localAddress(listener).map(addresses.contains) ?? false
+                if isWanted { kept.append(listener) } else { close(listener) }
+            }
+            listeners = kept
+            for address in addresses where !kept.contains(where: { Sockets.localAddress($0) == address }) {
+                try bind(address.on(port: self.port))
+            }
+            if !isPaused { try resume() }
         } catch {
             stop()
             throw error
@@ -73,20 +89,35 @@ public final class HTTPServer {
     /// Ends all connections. Returns when the threads have ended.
     public func stop() {
         context.held.stop()
-        for server in servers { cmicrohttp_stop(server) }
+        for server in servers + retired { cmicrohttp_stop(server) }
+        for listener in listeners { close(listener) }
+        (servers, retired, listeners) = ([], [], [])
+    }
+
+    /// Leaves new clients in the kernel's queue, and goes on answering the connected ones.
+    public func pause() {
+        for server in servers { cmicrohttp_quiesce(server) }
+        retired += servers
         servers = []
     }
 
-    private func start(on address: SocketAddress) throws(StartError) {
+    public func resume() throws(StartError) {
+        for listener in listeners.dropFirst(servers.count) {
+            let duplicate = fcntl(listener, F_DUPFD_CLOEXEC, 0)
+            guard duplicate >= 0, let server = serve(duplicate) else {
+                let error = SystemError(call: "MHD_start_daemon", code: errno)
+                if duplicate >= 0 { close(duplicate) }
+                throw StartError(description: "HTTP on port \(port): \(error)", code: error.code)
+            }
+            servers.append(server)
+        }
+    }
+
+    private func bind(_ address: SocketAddress) throws(StartError) {
         let listener: Int32
         do { listener = try Sockets.listen(on: address) } catch { throw Self.explained(error, address) }
         if port == 0, let chosen = Sockets.localAddress(listener)?.port { port = chosen }
-        guard let server = serve(listener) else {
-            let error = SystemError(call: "MHD_start_daemon", code: errno, detail: "\(address)")
-            close(listener)
-            throw Self.explained(error, address)
-        }
-        servers.append(server)
+        listeners.append(listener)
     }
 
     private static func explained(_ error: SystemError, _ address: SocketAddress) -> StartError {

@@ -35,6 +35,8 @@ struct cmicrohttp_settings {
 
 /// Starts to serve; NULL with errno when the library cannot (no memory, no thread).
 struct cmicrohttp_server *cmicrohttp_start(const struct cmicrohttp_settings *settings);
+/// Accepts no more connections, and goes on answering those that it has.
+void cmicrohttp_quiesce(struct cmicrohttp_server *server);
 /// Ends all connections and the thread, and waits for that. Everything held MUST be resumed before.
 void cmicrohttp_stop(struct cmicrohttp_server *server);
 /// Calls `each` for every argument after the "?" of the address, decoded; `value` is NULL without a "=".

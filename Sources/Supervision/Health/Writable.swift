@@ -5,7 +5,7 @@ public import Consensus
 extension Node {
     /// Until when this node may call itself the writable primary; nil when it is not.
     public var writableUntil: Instant? {
-        guard isOpen, let deadline = fence.report?.deadline, let passed = health.writes.passed,
+        guard isOpen || isResuming, let deadline = fence.report?.deadline, let passed = health.writes.passed,
             !health.writes.hasFailed
         else {
             return nil
@@ -14,7 +14,19 @@ extension Node {
     }
 
     /// Whether this primary takes clients, so that a probe should check that they can write.
-    public var wantsWriteProbe: Bool { isOpen }
+    public var wantsWriteProbe: Bool { isOpen || isResuming }
+
+    /// A restarted agent has found its primary taking clients under the lease of the previous agent, and has
+    /// not opened it in a term of its own yet.
+    var isResuming: Bool { writesSinceBefore && postgres.state == .primary && !postgres.wasPrimary }
+
+    /// The agent has just started, and a health check would fail only because it has not looked yet.
+    public var isInspecting: Bool {
+        if health.sample == nil { return true }
+        if view.isWitness { return false }
+        guard fence.report != nil, postgres.report != nil else { return true }
+        return wantsWriteProbe && health.writes.passed == nil && !health.writes.hasFailed
+    }
 
     /// Whether a decision waits for the standbys' acknowledgements, so that Postgres should be polled often.
     public var wantsCloseLook: Bool { keepsSyncStandbys && postgres.securedAt != nil && !isSecured }
@@ -35,7 +47,8 @@ extension Node {
 
     mutating func watchWrites() {
         guard isOpen, let opened = leadership?.primary.openedAt else {
-            return health.writes.primaryClosed()
+            if !isResuming { health.writes.primaryClosed() }
+            return
         }
         if isWritable {
             guard health.writes.isAlarmed else { return }

@@ -131,9 +131,9 @@ public struct Checks: Hashable, Sendable {
 extension Node {
     public var checks: Checks {
         var checks = Checks()
-        checks.role = memberRole
+        checks.role = isResuming ? .primary : memberRole
         checks.writableUntil = writableUntil
-        checks.isOpen = isOpen
+        checks.isOpen = isOpen || isResuming
         if isStreaming { checks.upstream = postgres.report?.streamingFrom.map(Node.host) ?? "the primary" }
         checks.reason = graveError ?? healthWarning ?? writesStandStill ?? decision.reason
         checks.sample = health.sample

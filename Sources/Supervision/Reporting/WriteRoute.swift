@@ -35,18 +35,31 @@ extension Node {
             }
         }
         if holdsPrimacy || switchover.isRunning { return .hold(reason: "the primary is not open") }
-        return isStillListening ? nil : routeElsewhere()
+        guard let awaited = awaitedPrimary else { return routeElsewhere() }
+        // The route that the previous agent gave the proxy holds until it expires, and no longer.
+        guard let heard = peers.beacon else { return nil }
+        guard hasOpenLineage, !isWaitingForUpgrade, let target = document?.member(awaited),
+            let epoch = view.lineage?.epoch
+        else {
+            return routeElsewhere()
+        }
+        // The primary is not open, perhaps because its own agent has restarted too.
+        let drain = heard.beacon.drainMilliseconds
+        return .stay(
+            epoch: epoch, host: target.address, port: target.postgresPort,
+            until: drain.map { heard.at + .milliseconds($0) } ?? startedAt + raft.timings.lease,
+            isSwitchover: drain != nil)
     }
 
-    /// This agent has just restarted beside a standby and has had no beacon yet. The route that the previous
-    /// agent gave the proxy holds until it expires, and no longer.
-    private var isStillListening: Bool {
-        guard peers.beacon == nil, now - startedAt < raft.timings.lease, let primary = document?.primary
+    /// The primary on record, while this agent has just restarted beside a standby and has not heard yet that
+    /// the primary is open. The proxy may have sessions there.
+    private var awaitedPrimary: MemberID? {
+        guard peers.openBeacon == nil, now - startedAt < raft.timings.lease, let primary = document?.primary
         else {
-            return false
+            return nil
         }
         let isBystander = primary.member != me && postgres.report?.state != .primary
-        return isBystander && (raft.leader == nil || raft.leader == primary.member)
+        return isBystander && (raft.leader == nil || raft.leader == primary.member) ? primary.member : nil
     }
 
     /// The route by the primary's last open beacon. New clients may connect for one lease after that beacon,

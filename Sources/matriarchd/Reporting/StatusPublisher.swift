@@ -40,6 +40,9 @@ final class StatusPublisher {
     private var news: [any ShownEvent] = []
     /// Called from any thread while somebody looks at the page.
     var onLook: (@Sendable () -> Void)?
+    /// Called once, when a report is published that no check fails for lack of knowledge.
+    var onInformed: (() -> Void)?
+    private var inherited: (handover: Handover, at: Instant)?
     private let port: UInt16
     private let manager: ServiceManager
 
@@ -54,13 +57,26 @@ final class StatusPublisher {
         let lease = node.document?.lease ?? node.settings.lease
         let outline = Outline(node)
         let interval = (lease / StatusPublisher.partsOfLease).nanoseconds
-        guard outline != lastOutline || now.nanoseconds - last >= interval else { return }
+        guard outline != lastOutline || onInformed != nil || now.nanoseconds - last >= interval else { return }
         last = now.nanoseconds
         lastOutline = outline
         let status = node.status(at: now)
-        published.value = report(node, status, now)
+        var report = self.report(node, status, now)
+        if report.role == .replica, let inherited, now - inherited.at < lease {
+            report.lagBytes = report.lagBytes ?? inherited.handover.lagBytes
+            report.receivedLagBytes = report.receivedLagBytes ?? inherited.handover.receivedLagBytes
+        }
+        published.value = report
         tell(status)
+        guard let informed = onInformed, !node.isInspecting else { return }
+        // Only a Postgres that was found running is a standby this early.
+        if report.role == .replica, report.lagBytes == nil { return }
+        onInformed = nil
+        informed()
     }
+
+    /// Takes what the previous agent knew. It counts for one lease, or until the primary is heard.
+    func inherit(_ handover: Handover) { inherited = (handover, Agent.now()) }
 
     /// Counts how this node came to take writes.
     func note(_ event: EventRecord) {
@@ -144,6 +160,7 @@ final class StatusPublisher {
         report.copy = StatusPublisher.copy(of: node)
         report.tags = node.settings.member.tags
         report.checks = node.checks
+        if report.checks.role == .primary { report.role = .primary }
         let leaseLeft = status.primary == status.node ? status.leaseLeftMilliseconds : nil
         report.leaseUntil = leaseLeft.map { now.nanoseconds + $0 * 1_000_000 } ?? .min
         report.probes = probes

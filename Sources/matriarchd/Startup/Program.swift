@@ -11,6 +11,7 @@ enum Program {
     static let configurationExit: Int32 = 78
 
     static func run(_ arguments: [String]) -> Int32 {
+        if arguments == [Handover.question] { return say(Handover.format) }
         let asked: AgentArguments
         do { asked = try AgentArguments(arguments) } catch { return refuse([error]) }
         switch asked.action {

@@ -11,12 +11,13 @@ import Supervision
 /// Opens the listeners, handles signals and shuts down.
 extension Service {
     /// Opens every port before the node acts, so that a port in use stops the start.
-    func listen(_ loop: EventLoop, _ agent: Agent) throws {
+    func listen(_ loop: EventLoop, _ agent: Agent, _ handover: Handover) throws {
         try PortCheck(configuration: configuration).run()
         try agent.network.start()
         do {
             web = try HTTPServer(
                 listen: configuration.listenAddress, port: UInt16(clamping: configuration.httpPort),
+                inherited: handover.listeners, isPaused: true,
                 log: { [places = agent.places] question, answer in
                     places.ask(question.target, by: question.deadline, answer)
                 },
@@ -28,6 +29,9 @@ extension Service {
         } catch {
             throw StartError("http_port: \(error)")
         }
+        agent.publisher.inherit(handover)
+        agent.publisher.onInformed = { [unowned self] in answerChecks() }
+        loop.at(BootClock.now() + Service.inspectionTime) { [unowned self] in answerChecks() }
         let handler = agent.makeControlHandler()
         do { try handler.start(ControlServer.socketPath(configuration.runtimeDirectory)) } catch {
             throw StartError("runtime_directory = '\(configuration.runtimeDirectory)': \(error)")
@@ -43,6 +47,13 @@ extension Service {
             Log.flush()
             _exit(1)
         }
+    }
+
+    /// Until this is called, checks wait in the kernel's queue: a late answer is better than a false one.
+    private func answerChecks() {
+        agent?.publisher.onInformed = nil
+        guard !isReplacing else { return }
+        do { try web?.resume() } catch { Log.error("the checks can't be answered: \(error)") }
     }
 
     func begin(_ agent: Agent) throws {
@@ -73,7 +84,7 @@ extension Service {
             }
             agent.helpers.switchovers.submit(wish)
         case SIGHUP: reload(agent)
-        case SIGUSR2: replaceBinary(agent.loop)
+        case SIGUSR2: replaceBinary(agent)
         default: break
         }
     }
@@ -98,7 +109,7 @@ extension Service {
     ///
     /// The new binary first checks the configuration in a child process, because nothing would renew the
     /// lease if it failed to start.
-    private func replaceBinary(_ loop: EventLoop) {
+    private func replaceBinary(_ agent: Agent) {
         let path = Service.binaryOnDisk
         let arguments = Array(CommandLine.arguments.dropFirst()) + ["--check-config"]
         let stay: (String) -> Void = { reason in
@@ -106,24 +117,59 @@ extension Service {
             Log.error("SIGUSR2: the binary on disk would not start; the running agent continues")
         }
         do {
-            let worker = try WorkerThread(name: "successor", loop: loop, capacity: 1)
+            let worker = try WorkerThread(name: "successor", loop: agent.loop, capacity: 1)
             defer { worker.stop(join: false) }
-            try worker.submit({ Service.objection(of: path, arguments) }) { objection in
-                if let objection { return stay(objection) }
-                Log.notice("replacing this agent by the binary on disk")
-                Service.replaceProcess()
-                Log.error("SIGUSR2: the running agent continues")
+            try worker.submit({ Service.examine(path, arguments) }) { [unowned self] successor in
+                switch successor {
+                case .unable(let objection): stay(objection)
+                case .able(let takesHandover): giveWay(agent, withHandover: takesHandover)
+                }
             }
         } catch { stay("\(error)") }
     }
 
-    /// Runs the binary's configuration check, and returns its errors; nil when the check passes.
-    private static func objection(of path: String, _ arguments: [String]) -> String? {
+    /// Lets the checks that are under way end, and then executes the binary on disk.
+    private func giveWay(_ agent: Agent, withHandover: Bool) {
+        guard !isReplacing else { return }
+        isReplacing = true
+        if withHandover { web?.pause() }
+        agent.loop.at(BootClock.now() + Service.flushTime) { [unowned self] in
+            // The next agent would not know that it is to stop.
+            if !isStopping {
+                if withHandover { leaveHandover(agent.publisher.published.value) }
+                Log.notice("replacing this agent by the binary on disk")
+                Service.replaceProcess()
+                // Taking it back closes the listeners on a later exec, which may be of an older release.
+                _ = Handover.take(from: configuration.runtimeDirectory)
+            }
+            Log.error("SIGUSR2: the running agent continues")
+            isReplacing = false
+            answerChecks()
+        }
+    }
+
+    private func leaveHandover(_ report: HTTPReport) {
+        let handover = Handover(
+            listeners: web?.listeners ?? [], lagBytes: report.lagBytes,
+            receivedLagBytes: report.receivedLagBytes)
+        do { try handover.leave(in: configuration.runtimeDirectory) } catch {
+            Log.warning("SIGUSR2: the HTTP port is closed until the next agent runs: \(error)")
+        }
+    }
+
+    private enum Successor {
+        case able(takesHandover: Bool)
+        case unable(String)
+    }
+
+    /// Runs the binary's configuration check.
+    private static func examine(_ path: String, _ arguments: [String]) -> Successor {
         do {
-            let limit: Int64 = 10_000_000_000
-            let (exit, _, error) = try ChildProcess.run(path, arguments, until: BootClock.now() + limit)
-            return exit == .status(0) ? nil : "\(path) --check-config: \(exit)\n\(error)"
-        } catch { return "\(error)" }
+            let deadline = BootClock.now() + 10_000_000_000
+            let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
+            guard exit == .status(0) else { return .unable("\(path) --check-config: \(exit)\n\(error)") }
+            return .able(takesHandover: try Handover.isTaken(by: path, until: deadline))
+        } catch { return .unable("\(error)") }
     }
 
     /// Re-executes the agent. It returns only on failure, which it logs.
@@ -166,6 +212,8 @@ extension Service {
     }
 
     private static let flushTime: Int64 = 100_000_000
+    /// After this long the checks are answered with whatever is known.
+    private static let inspectionTime: Int64 = 3_000_000_000
     /// WatchdogSec= of the package's unit.
     private static let usualWatchdog: Int64 = 10_000_000_000
 }

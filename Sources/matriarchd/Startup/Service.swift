@@ -20,6 +20,7 @@ final class Service {
     var web: HTTPServer?
     var manager: ServiceManager?
     var isStopping = false
+    var isReplacing = false
 
     init(_ configuration: Configuration, _ asked: AgentArguments) {
         self.configuration = configuration
@@ -29,13 +30,14 @@ final class Service {
     /// Returns 0 after SIGTERM or a release, 78 for a configuration error, and 1 otherwise.
     func run() -> Int32 {
         SignalWatch.block(Service.handledSignals)
+        let handover = Handover.take(from: configuration.runtimeDirectory)
         do {
             if configuration.isReleased { return try resumeRelease() }
             try NodeRelease(configuration: configuration).forget()
             let loop = try EventLoop()
             let agent = try build(loop)
             self.agent = agent
-            try listen(loop, agent)
+            try listen(loop, agent, handover)
             try begin(agent)
             manager?.tell("READY=1")
             Log.notice("matriarchd \(Release.version) runs", [("node", configuration.nodeName)])
