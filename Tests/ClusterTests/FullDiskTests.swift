@@ -43,6 +43,7 @@ extension RealPostgres {
 
                 try troubled.stop()
                 for disk in disks { try disk.remove() }
+                try troubled.forgetDisks()
                 // The state of before lies there again: it is found out as such, and nobody is harmed.
                 try troubled.start()
                 try herd.until(.replica(troubled.name), within: Arena.patience)

@@ -59,6 +59,13 @@ public struct SmallDisk: Sendable {
 }
 
 extension HerdNode {
+    /// Removes the agent's record of its disks, as an operator does who has given one up.
+    public func forgetDisks() throws {
+        for name in try Files.list(directory) where name.hasSuffix(".disks") {
+            try Files.removeDurably("\(directory)/\(name)")
+        }
+    }
+
     /// Takes the agent's right to write its state away, or gives it back.
     public func makeStateReadOnly(_ isReadOnly: Bool) throws {
         for slot in ["state.a", "state.b"] {

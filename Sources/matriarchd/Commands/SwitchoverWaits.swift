@@ -79,7 +79,9 @@ final class SwitchoverWaits {
             wish.told = (words, now)
         }
         loop.at((now + Self.interval).nanoseconds) { [self] in
-            guard wish.isWanted() else { return giveUp(wish, "it was interrupted while it waited: \(reason)") }
+            guard wish.isWanted() else {
+                return giveUp(wish, "it was interrupted while it waited: \(reason)")
+            }
             guard !isOvertaken(wish) else { return giveUp(wish, reason) }
             attempt(wish)
         }

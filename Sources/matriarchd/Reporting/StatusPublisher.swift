@@ -57,7 +57,9 @@ final class StatusPublisher {
         let lease = node.document?.lease ?? node.settings.lease
         let outline = Outline(node)
         let interval = (lease / StatusPublisher.partsOfLease).nanoseconds
-        guard outline != lastOutline || onInformed != nil || now.nanoseconds - last >= interval else { return }
+        guard outline != lastOutline || onInformed != nil || now.nanoseconds - last >= interval else {
+            return
+        }
         last = now.nanoseconds
         lastOutline = outline
         let status = node.status(at: now)

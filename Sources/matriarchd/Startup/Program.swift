@@ -20,7 +20,9 @@ enum Program {
         case .describeConfiguration: return say(SettingsManual.sampleFile)
         case .checkConfiguration: return check(asked)
         case .run: return serve(asked)
-        case .runGuard: return become(asked) { try $0.guardSidecar() }
+        case .runGuard:
+            awaitDisks(asked)
+            return become(asked) { try $0.guardSidecar() }
         case .runProxy: return become(asked) { $0.proxySidecar }
         case .release: return ReleaseProgram.run(asked)
         case .adopt(let directory): return adopt(asked, directory)
@@ -36,7 +38,8 @@ enum Program {
         switch Configuration.read(sources(asked)) {
         case .refused(let errors): return refuse(errors)
         case .ok(let configuration, let notices):
-            let problems = configuration.startProblems()
+            let missing = Disks(configuration, file: asked.path).missing()
+            let problems = missing.map { [$0.text] } ?? configuration.startProblems()
             for problem in problems { StandardOutput.complain("matriarchd: \(problem)\n") }
             guard problems.isEmpty else { return configurationExit }
             return say(SettingsManual.report(on: configuration, notices: notices))
@@ -81,6 +84,15 @@ enum Program {
             let code = Service(configuration, asked).run()
             Log.flush()
             return code
+        }
+    }
+
+    /// The state directory says which Postgres the guard is to run. The agent tells what is waited for.
+    private static func awaitDisks(_ asked: AgentArguments) {
+        while case .ok(let configuration, _) = Configuration.read(sources(asked)),
+            Disks(configuration, file: asked.path).missing() != nil
+        {
+            BootClock.sleep(nanoseconds: DiskWait.interval)
         }
     }
 

@@ -119,7 +119,10 @@ extension Service {
     }
 
     private func sampling(_ loop: EventLoop, _ poller: PostgresPoller, _ to: AgentReference) -> Sampling {
-        Sampling(configuration, poller: poller) { sample in loop.post { to.agent?.take(sample) } }
+        Sampling(configuration, poller: poller) { [disks] sample in
+            loop.post { to.agent?.take(sample) }
+            disks.record()
+        }
     }
 
     private func checkPostgres(

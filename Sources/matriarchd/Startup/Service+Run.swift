@@ -173,7 +173,7 @@ extension Service {
     }
 
     /// Re-executes the agent. It returns only on failure, which it logs.
-    private static func replaceProcess() {
+    static func replaceProcess() {
         Log.flush()
         let error = ChildProcess.become(Service.binaryOnDisk, CommandLine.arguments)
         Log.error("the binary on disk can't be run: \(error)")

@@ -14,6 +14,7 @@ final class Service {
 
     let asked: AgentArguments
     var configuration: Configuration
+    let disks: Disks
     private(set) var agent: Agent?
     var signals: SignalWatch?
     var control: ControlHandler?
@@ -25,6 +26,7 @@ final class Service {
     init(_ configuration: Configuration, _ asked: AgentArguments) {
         self.configuration = configuration
         self.asked = asked
+        disks = Disks(configuration, file: asked.path)
     }
 
     /// Returns 0 after SIGTERM or a release, 78 for a configuration error, and 1 otherwise.
@@ -32,11 +34,13 @@ final class Service {
         SignalWatch.block(Service.handledSignals)
         let handover = Handover.take(from: configuration.runtimeDirectory)
         do {
+            if let missing = disks.missing() { return try wait(for: missing, handover) }
             if configuration.isReleased { return try resumeRelease() }
             try NodeRelease(configuration: configuration).forget()
             let loop = try EventLoop()
             let agent = try build(loop)
             self.agent = agent
+            disks.record()
             try listen(loop, agent, handover)
             try begin(agent)
             manager?.tell("READY=1")
@@ -58,6 +62,13 @@ final class Service {
             Log.error("matriarchd can't start: \(error)")
             return 1
         }
+    }
+
+    private func wait(for missing: Disks.Missing, _ handover: Handover) throws -> Int32 {
+        let wait = try DiskWait(configuration, disks, for: missing)
+        guard try wait.run(handover) == .beginAgain else { return 0 }
+        Service.replaceProcess()
+        return 1
     }
 
     private func refuse(_ text: String) -> Int32 {

@@ -1,0 +1,122 @@
+import Config
+import Control
+import Glibc
+import HTTP
+import Platform
+import Supervision
+
+/// The agent while a disk of its node is not mounted: it touches no directory and talks to no member, and
+/// says why to whoever asks.
+final class DiskWait: ControlServerDelegate {
+    enum Outcome {
+        /// The agent is to be executed again: the settings' defaults may depend on what the disk holds.
+        case beginAgain
+        case stop
+    }
+
+    static let interval: Int64 = 500_000_000
+    private static let rule = "await-mount"
+    /// How often the log repeats why, in nanoseconds.
+    private static let reminderInterval: Int64 = 60_000_000_000
+
+    private let configuration: Configuration
+    private let disks: Disks
+    private var missing: Disks.Missing
+    private let loop: EventLoop
+    private let manager: ServiceManager
+    private let worker: WorkerThread
+    private let published: Published<HTTPReport>
+    private var control: ControlServer?
+    private var outcome = Outcome.stop
+    private var isLooking = false
+    private var toldAt: Int64?
+
+    init(_ configuration: Configuration, _ disks: Disks, for missing: Disks.Missing) throws {
+        (self.configuration, self.disks, self.missing) = (configuration, disks, missing)
+        loop = try EventLoop()
+        manager = try ServiceManager(loop: loop)
+        worker = try WorkerThread(name: "disks", loop: loop, capacity: 1)
+        let status = StatusReport(cluster: configuration.clusterName, node: configuration.nodeName)
+        published = Published(HTTPReport(status: status))
+    }
+
+    func run(_ handover: Handover) throws -> Outcome {
+        publish()
+        let signals = try SignalWatch(Service.handledSignals, on: loop) { [unowned self] signal in
+            if signal != SIGUSR1 { end(signal == SIGTERM || signal == SIGINT ? .stop : .beginAgain) }
+        }
+        let web: HTTPServer
+        do {
+            web = try HTTPServer(
+                listen: configuration.listenAddress, port: UInt16(clamping: configuration.httpPort),
+                inherited: handover.listeners, report: { [published] in published.value })
+        } catch { throw StartError("http_port: \(error)") }
+        do {
+            try Files.makeDirectory(configuration.runtimeDirectory, mode: 0o755)
+            let path = ControlServer.socketPath(configuration.runtimeDirectory)
+            control = try ControlServer(path: path, loop: loop, delegate: self)
+        } catch { Log.warning("`matriarch status` can't be answered meanwhile: \(error)") }
+        manager.tell("READY=1")
+        look()
+        withExtendedLifetime(signals) { loop.run() }
+        control?.stop()
+        web.stop()
+        return outcome
+    }
+
+    private func end(_ outcome: Outcome) {
+        self.outcome = outcome
+        loop.stop()
+    }
+
+    /// An automount blocks whoever looks at it, so a thread does that.
+    private func look() {
+        manager.tell("WATCHDOG=1")
+        publish()
+        loop.at(BootClock.now() + Self.interval) { [unowned self] in look() }
+        guard !isLooking else { return }
+        do {
+            try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
+                isLooking = false
+                guard let found else {
+                    Log.notice("no disk is missing any more")
+                    return end(.beginAgain)
+                }
+                if found != missing { (missing, toldAt) = (found, nil) }
+            }
+            isLooking = true
+        } catch { Log.warning("the disks can't be looked at: \(error)") }
+    }
+
+    private var status: StatusReport {
+        var status = StatusReport(cluster: configuration.clusterName, node: configuration.nodeName)
+        (status.reason, status.rule) = (missing.text, Self.rule)
+        return status
+    }
+
+    private func publish() {
+        let now = BootClock.now()
+        var report = HTTPReport(status: status)
+        (report.reason, report.checks.reason) = (missing.text, missing.text)
+        report.validUntil = now + 10 * Self.interval
+        published.value = report
+        guard toldAt.map({ now - $0 >= Self.reminderInterval }) ?? true else { return }
+        toldAt = now
+        Log.error("this node waits: \(missing.text)")
+        manager.tell("STATUS=waits: \(missing.reason)")
+    }
+
+    func control(
+        _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
+    ) {
+        let call = ControlCall(
+            command: entry.id, arguments: arguments, asker: by, request: { _, _ in }, id: id, server: control)
+        switch entry.id {
+        case .status: call.reply(DatedStatus(status))
+        case .doctor: call.reply([Finding(.alarm, "disk", missing.reason, remedy: missing.remedy)])
+        default: call.fail(.tryAgain, "\(configuration.nodeName) waits: \(missing.text)")
+        }
+    }
+
+    func controlClientLeft(_: ControlRequestID) {}
+}

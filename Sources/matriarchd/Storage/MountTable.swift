@@ -1,0 +1,86 @@
+import Glibc
+import Platform
+
+/// The mount points of this machine: those that are mounted, or those that /etc/fstab names.
+struct MountTable: Equatable {
+    /// Without the root, which is always there.
+    let points: [String]
+
+    static func mounted() throws(SystemError) -> MountTable {
+        MountTable(mountInfo: try Files.readText("/proc/self/mountinfo", limit: 16 << 20))
+    }
+
+    static func declared() throws(SystemError) -> MountTable {
+        MountTable(fstab: Files.exists("/etc/fstab") ? try Files.readText("/etc/fstab") : "")
+    }
+
+    init(fstab text: String) {
+        points = Self.rows(text).filter { $0.count > 1 && !$0[0].hasPrefix("#") && $0[1].hasPrefix("/") }
+            .map { Self.resolved($0[1]) }.filter { $0 != "/" }
+    }
+
+    /// Leaves out what only looks like a disk: the trigger of an automount, and a directory that is bound
+    /// onto itself, as systemd does for `ReadWritePaths=`.
+    init(mountInfo text: String) {
+        let rows = Self.rows(text).filter { $0.count > 6 }
+        let byID = Dictionary(rows.map { ($0[0], $0) }, uniquingKeysWith: { first, _ in first })
+        points = rows.filter { row in
+            let (device, root, point) = (row[2], row[3], row[4])
+            if point == "/" || row.drop(while: { $0 != "-" }).dropFirst().first == "autofs" { return false }
+            guard let parent = byID[row[1]], parent[2] == device else { return true }
+            let below = Self.parts(point).dropFirst(Self.parts(parent[4]).count)
+            return Self.parts(parent[3]) + below != Self.parts(root)
+        }.map { $0[4] }
+    }
+
+    /// The innermost mount point above a path that is `resolved`; nil on the root disk.
+    func point(holding path: String) -> String? {
+        points.filter { Self.parts(path).starts(with: Self.parts($0)) }.max { $0.count < $1.count }
+    }
+
+    /// The path without symbolic links. Unlike `realpath` it takes one that leads nowhere.
+    static func resolved(_ path: String) -> String {
+        var (done, left, links): ([String], [String], Int) = ([], parts(path), 0)
+        while !left.isEmpty {
+            let part = left.removeFirst()
+            if part == ".." {
+                _ = done.popLast()
+            } else if links < mostLinks, let target = target(ofLink: joined(done + [part])) {
+                links += 1
+                if target.hasPrefix("/") { done = [] }
+                left = parts(target) + left
+            } else {
+                done.append(part)
+            }
+        }
+        return joined(done)
+    }
+
+    /// Nil for anything but a symbolic link.
+    static func target(ofLink path: String) -> String? {
+        var bytes = [CChar](repeating: 0, count: Int(PATH_MAX))
+        let length = readlink(path, &bytes, bytes.count)
+        return length > 0
+            ? String(decoding: bytes[..<length].map(UInt8.init(bitPattern:)), as: UTF8.self) : nil
+    }
+
+    /// The kernel's limit.
+    private static let mostLinks = 40
+
+    private static func parts(_ path: String) -> [String] {
+        path.split(separator: "/").filter { $0 != "." }.map(String.init)
+    }
+
+    private static func joined(_ parts: [String]) -> String { "/" + parts.joined(separator: "/") }
+
+    /// Both tables write a blank or a backslash within a field in octal.
+    private static func rows(_ text: String) -> [[String]] {
+        let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
+        return text.split(separator: "\n").map { line in
+            line.split { $0 == " " || $0 == "\t" }.map { field in
+                guard field.contains("\\") else { return String(field) }
+                return escapes.reduce(String(field)) { $0.replacing($1.0, with: $1.1) }
+            }
+        }
+    }
+}
