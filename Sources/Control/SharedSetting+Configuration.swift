@@ -64,14 +64,20 @@ extension Configuration {
         for setting in SharedSetting.allCases { setting.read(from: document, into: &result) }
         return result
     }
+
+    /// The same with the values that the cluster has accepted and not yet put into force.
+    public func withWantedSettings(of document: ClusterDocument) -> Configuration {
+        var result = withSharedSettings(of: document)
+        for setting in SharedSetting.allCases { setting.readPending(from: document, into: &result) }
+        return result
+    }
 }
 
 extension SharedSettingLine {
     /// The lines of `matriarch config show` for the agents' shared settings, in the order of the manual.
     public static func agentSettings(in document: ClusterDocument) -> [SharedSettingLine] {
         let now = Configuration.standard.withSharedSettings(of: document)
-        var later = now
-        for setting in SharedSetting.allCases { setting.readPending(from: document, into: &later) }
+        let later = now.withWantedSettings(of: document)
         return Setting.shared.map { setting in
             let (value, next) = (setting.text(in: now), setting.text(in: later))
             return SharedSettingLine(key: setting.key, value: value, becomes: value == next ? nil : next)

@@ -167,13 +167,15 @@ final class LogWriter: Sendable {
 
     private static func oneLine(_ text: String) -> String {
         // "\r\n" is one character.
-        text.utf8.contains(UInt8(ascii: "\n"))
+        let line =
+            text.utf8.contains(UInt8(ascii: "\n"))
             ? text.split(whereSeparator: \.isNewline).joined(separator: "\\n") : text
+        return StandardOutput.visible(line, keeping: ["\t"])
     }
 
     private static func quoted(_ value: String) -> String {
         let plain = !value.isEmpty && value.utf8.allSatisfy { $0 > 0x20 && $0 != 0x22 && $0 != 0x3d }
-        if plain { return value }
+        if plain { return oneLine(value) }
         var escaped = ""
         for character in oneLine(value) {
             if character == "\"" || character == "\\" { escaped += "\\" }

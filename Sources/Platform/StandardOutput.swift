@@ -6,7 +6,33 @@ public enum StandardInput {
 }
 
 /// Plain text to whoever started the program.
+///
+/// Users choose names, and Postgres repeats them in its errors, so no text may steer the operator's terminal.
 public enum StandardOutput {
+    /// Stands for ESC in the program's own sequences. It is a private-use character that differs from run to
+    /// run, so that no name can be made to hold it.
+    public static let escape = Character(Unicode.Scalar(UInt32.random(in: 0xF0000...0xFFFFD)) ?? "\u{F0000}")
+
+    /// The text with its control characters written as in JSON, so that JSON keeps its meaning.
+    ///
+    /// - Parameter kept: those that stay as they are.
+    public static func visible(_ text: String, keeping kept: [Unicode.Scalar] = []) -> String {
+        var result = String.UnicodeScalarView()
+        for scalar in text.unicodeScalars {
+            switch scalar.value {
+            case _ where kept.contains(scalar): result.append(scalar)
+            // The last ranges break lines or reverse the direction of writing.
+            case 0..<0x20, 0x7F...0x9F, 0x2028...0x202E, 0x2066...0x2069:
+                let digits = String(scalar.value, radix: 16)
+                let name =
+                    scalar == "\n" ? "n" : "u" + String(repeating: "0", count: 4 - digits.count) + digits
+                result.append(contentsOf: ("\\" + name).unicodeScalars)
+            default: result.append(scalar)
+            }
+        }
+        return String(result)
+    }
+
     public static func say(_ text: String) { write(text, to: STDOUT_FILENO) }
     public static func complain(_ text: String) { write(text, to: STDERR_FILENO) }
 
@@ -23,7 +49,9 @@ public enum StandardOutput {
     }
 
     private static func write(_ text: String, to descriptor: Int32) {
-        let bytes = Array(text.utf8)
+        let shown = visible(text.replacing("\r\n", with: "\n"), keeping: ["\n", "\t"]).unicodeScalars
+        let own = escape.unicodeScalars.first
+        let bytes = Array(String(String.UnicodeScalarView(shown.map { $0 == own ? "\u{1B}" : $0 })).utf8)
         var done = 0
         while done < bytes.count {
             let count = bytes[done...].withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }

@@ -35,7 +35,7 @@ extension RealPostgres {
                     (["huge_pages=on", "shared_buffers=4000GB"], "shared memory"),
                     (["shared_buffers=4000GB"], "shared memory"),
                     (["logging_collector=on", "log_directory=/proc/absent"], "could not open log file"),
-                    (["unix_socket_group=absent"], "Unix-domain sockets"),
+                    (["unix_socket_group=absent"], "does not exist"),
                 ]
                 for (words, said) in cases { try expectRefusal(["set"] + words, by: node, saying: said) }
                 try node.order(

@@ -18,6 +18,12 @@ import Testing
         return facts.findings.map { "\($0.subject) \($0.severity.rawValue)" }
     }
 
+    @Test func anAnswerThatCantBeReadIsAFinding() {
+        let answer = PeerQuestions.Answer(member: MemberID("pg2"), text: "[{", arrivedAt: 0, took: 0)
+        let findings = Doctor.findings(in: [answer], silent: ["pg3"])
+        #expect(findings.map(\.node) == ["pg3", "pg2"] && findings.allSatisfy(\.needsHands))
+    }
+
     @Test func whatOfAMachineHurtsIsNamed() {
         #expect(subjects { _ in } == ["machine ok"])
         #expect(subjects { $0.disks[0].freeBytes = 1 << 30 } == ["disk warning"])

@@ -1,4 +1,5 @@
 import Config
+import Glibc
 import TestSupport
 import Testing
 
@@ -13,6 +14,8 @@ import Testing
             "MATRIARCH_STATE_DIRECTORY": directory.file("state"),
             "MATRIARCH_DATA_DIRECTORY": directory.file("data"),
         ]
+        // Root checks with the rights of the agent's user.
+        #expect(chmod(directory.path, 0o755) == 0 && chmod(directory.file("password"), 0o644) == 0)
         let machine = Machine(
             hostName: "pg1", addresses: ["10.0.0.1"], postgresBinDirectories: [ChosenPostgres.bin],
             environment: variables)

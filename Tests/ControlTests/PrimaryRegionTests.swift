@@ -31,7 +31,7 @@ import Testing
             maximumLagOnFailover: settings.maximumLagOnFailover, credentials: settings.credentials,
             synchronousMode: settings.synchronousMode)
         var differences = LocalDifferences(configuration, settings.credentials)
-        return differences.news(document)
+        return differences.news(document).map(\.text)
     }
 
     @Test func aMemberOfAnotherRegionHasNoWish() throws {

@@ -95,7 +95,7 @@ import Testing
         func reports(isMarked: Bool) -> Int {
             var differences = LocalDifferences(
                 configuration, settings.credentials, isReplicationRotated: isMarked)
-            return differences.news(document).count { $0.contains("password_file") }
+            return differences.news(document).count { $0.text.contains("password_file") }
         }
         #expect(reports(isMarked: false) == 2)
         document.security = Security(key: "key")

@@ -13,7 +13,7 @@ struct SessionListTests {
     @Test func eachSessionIsShownWithItsWayAndNoneIsGuessed() {
         var before = SessionPage(node: "pg1")
         before.backends = [
-            backend(1, "127.128.0.1:1"), backend(2, "10.0.0.2:2"), backend(3, "10.9.9.9:3", user: "a\u{1B}b"),
+            backend(1, "127.128.0.1:1"), backend(2, "10.0.0.2:2"), backend(3, "10.9.9.9:3", user: "a\nb"),
             backend(4, nil), backend(5, "10.0.0.3:5"), backend(6, "127.128.0.1:6"), backend(7, "10.0.0.2:7"),
         ]
         var after = before
@@ -31,7 +31,7 @@ struct SessionListTests {
                 "PID  USER  DATABASE  APPLICATION  STATE  TLS  CLIENT    THROUGH",
                 "1    app   shop      -            idle   yes  fd00::7   pg3",
                 "2    app   shop      -            idle   no   local     pg2",
-                "3    a?b   shop      -            idle   no   10.9.9.9  (direct)",
+                "3    a\\nb  shop      -            idle   no   10.9.9.9  (direct)",
                 "4    app   shop      -            idle   no   local     (socket)",
                 "5    app   shop      -            idle   no   -         (unknown)",
                 "6    app   shop      -            idle   no   -         (unknown)",

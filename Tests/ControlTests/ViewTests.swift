@@ -65,7 +65,7 @@ import Testing
         let first = lines.firstIndex { $0.hasPrefix("ID ") } ?? 0
         #expect(
             lines[first + 1...first + 4].map { $0.prefix { $0 != " " } } == ["pg1", "pg2", "pg3", "ams1"])
-        #expect(!status(nil).contains("\u{1B}"))
+        #expect(!status(nil).contains(Screen.control("")))
     }
 
     @Test func aWideStatusKeepsAllColumns() throws {
@@ -126,8 +126,10 @@ import Testing
 
     @Test func coloursChangeNothingElse() {
         let painted = status(140, colours: true)
-        #expect(painted.contains("\u{1B}["))
-        #expect(painted.replacing(#/\u{1B}\[\d+m/#, with: "") == status(140))
+        #expect(painted.contains(Screen.control("")))
+        #expect(
+            painted.replacing(Screen.control(""), with: "\u{1B}[").replacing(#/\u{1B}\[\d+m/#, with: "")
+                == status(140))
     }
 
     @Test func aLongSentenceIsBrokenBetweenWords() {

@@ -46,7 +46,7 @@ import Testing
                     ("ssl = on\nssl_ecdh_curve = secp384r", "secp384r"),
                     ("ssl = on\nssl_key_file = 'absent.key'", "\(data)/absent.key"),
                     ("logging_collector = on\nlog_directory = '/proc/absent'", "could not open log file"),
-                    ("unix_socket_group = absent", "Unix-domain sockets"),
+                    ("unix_socket_group = absent", "does not exist"),
                     ("unix_socket_permissions = 0", "from Postgres' socket"),
                 ]
                 for (lines, said) in faults {

@@ -25,7 +25,7 @@ struct DryStart {
     /// postgresql.conf and all that it includes, without what is reset; nil when Postgres is to read the
     /// files themselves, so that its messages name them.
     private let main: [SettingLine]?
-    /// postgresql.auto.conf and then the new values, which are tried even if ALTER SYSTEM overrides them here.
+    /// postgresql.auto.conf and then the new values, which are tried even if ALTER SYSTEM overrides them.
     private let automatic: [SettingLine]
 
     private var instance: PostgresInstance { server.instance }
@@ -94,7 +94,7 @@ struct DryStart {
         }
     }
 
-    /// Writes the trial server's files. Values that may be secrets go there, since everybody can see arguments.
+    /// Writes the trial server's files. Values that may be secrets go there: arguments are public.
     ///
     /// - Returns: the settings for its command line.
     private func prepare(_ directory: String, tls: [SettingLine]) throws -> [(String, String)] {
@@ -207,9 +207,9 @@ struct DryStart {
             }
             if !["DETAIL", "HINT", "CONTEXT"].contains(level) {
                 // 53400 is about the background workers that a trial server has no room for.
-                isKept =
-                    ["FATAL", "PANIC"].contains(level)
-                    || level == "LOG" && !["00000", "53400"].contains(state)
+                let isError =
+                    !["00000", "53400"].contains(state) || text.contains(#/^could not |does not exist/#)
+                isKept = ["FATAL", "PANIC"].contains(level) || level == "LOG" && isError
             }
             guard isKept else { continue }
             let mayHoldSecret = text.contains(#/LDAP URL|RADIUS secret/#)

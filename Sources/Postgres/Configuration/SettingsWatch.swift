@@ -48,9 +48,13 @@ final class SettingsWatch {
         }
         let required = occasion.replay == nil ? [:] : required() ?? [:]
         let names = required.keys.sorted() + ["recovery_min_apply_delay"]
+        // Postgres leaves `pending_restart` on for a value that was set and removed again.
         let rows = try session.query(
             """
-            select name, setting, pending_restart, current_setting(name),
+            select name, setting,
+                   pending_restart and (source <> 'default' or exists(
+                       select from pg_file_settings f where lower(f.name) = lower(s.name))),
+                   current_setting(name),
                    (select f.setting from pg_file_settings f
                     where s.source = 'command line' and lower(f.name) = s.name order by f.seqno desc limit 1)
             from pg_settings s where pending_restart or name = any(string_to_array($1, ',')) order by name

@@ -2,7 +2,7 @@ internal import Platform
 
 /// Whether this member's Postgres would start with its files and programs as they are now.
 public enum NextStart {
-    /// Postgres' own error; nil when it would start, when there is no data, or when the trial gave no verdict.
+    /// Postgres' own error; nil when it would start, there is no data, or the trial gave no verdict.
     ///
     /// This call waits for a trial server, for up to ten seconds. It does not touch a running Postgres.
     public static func objection(at instance: PostgresInstance) -> String? {

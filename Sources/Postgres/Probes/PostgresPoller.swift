@@ -79,11 +79,13 @@ public final class PostgresPoller: Sendable {
     private func run() {
         let statusQuery = StatusQuery(instance)
         var startingSince: Int64?
+        var pace = RetryPace(instance)
         while !stopped.load(ordering: .acquiring) {
             let report = statusQuery.look()
             if let report {
                 last.withLock { $0 = report }
                 publish(report)
+                pace.follow(report)
             }
             let isQuorum = isQuorum.load(ordering: .acquiring)
             if statusQuery.upkeep.isBorrowing || isQuorum && statusQuery.upkeep.hasWeakSubscriptions {

@@ -36,7 +36,7 @@ struct TrialHandshake {
         guard instance.replicationTLS(at: stage ?? .off) == nil, isOn || !own.isOn else { return }
         // As in `TLSPlan`, a certificate of the agents stands in for one that is of no use.
         let standIn = directory + "/server.pem"
-        let end = WallClock.now().seconds + TLSFiles.renewal
+        let end = TLSFiles.period * TLSFiles.renewal + TLSFiles.lifetime
         try Files.replace(
             standIn, try ClusterAuthority(key: directory).server(names: [Self.host], until: end))
         let pair = own.namesCertificate ? try? own.pair() : nil

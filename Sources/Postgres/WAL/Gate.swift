@@ -1,5 +1,6 @@
 internal import Platform
 internal import Supervision
+internal import Synchronization
 
 /// The gate through which WAL comes in (protocol: Freeze).
 ///
@@ -85,12 +86,58 @@ struct Gate {
             primary_slot_name = '\(slot)'
             \(isSparse ? "wal_init_zero = off\n" : "")
             """
-        let bytes =
-            Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: Self.sectorBytes - text.utf8.count)
-        let old = try? Files.readAll(settingsFile, limit: Self.sectorBytes)
-        if old?.count != bytes.count { return try Files.replaceDurably(settingsFile, bytes) }
-        if old == bytes { return }
-        if conninfo.isEmpty { return try Files.overwrite(settingsFile, at: 0, with: bytes) }
-        try Files.overwrite(settingsFile, bytes)
+        let bytes = Self.sector(text)
+        try Self.moves.withLock { (moves) throws(SystemError) in
+            moves += 1
+            let old = try? Files.readAll(settingsFile, limit: Self.sectorBytes)
+            if old?.count != bytes.count { return try Files.replaceDurably(settingsFile, bytes) }
+            if old == bytes { return }
+            if conninfo.isEmpty { return try Files.overwrite(settingsFile, at: 0, with: bytes) }
+            try Files.overwrite(settingsFile, bytes)
+        }
+    }
+
+    private static func sector(_ text: String) -> [UInt8] {
+        Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: max(0, sectorBytes - text.utf8.count))
+    }
+
+    // MARK: the pace of Postgres' attempts
+
+    /// Counts what operations do to the gate. Its lock keeps the poller from writing between them.
+    private static let moves = Mutex(0)
+    private static let retryKey = "wal_retrieve_retry_interval"
+
+    /// Nil while an operation writes the file.
+    static var moveCount: Int? { moves.withLockIfAvailable { $0 } }
+
+    /// Sets the time between Postgres' attempts to get WAL, unless the gate was moved since that count. Each
+    /// move undoes it.
+    ///
+    /// - Parameter seconds: nil for the managed value.
+    /// - Returns: whether Postgres must reload its settings; nil when the gate was moved.
+    func retry(every seconds: Int?, since count: Int) throws -> Bool? {
+        try Self.moves.withLockIfAvailable { moves -> Bool? in
+            moves == count ? try setRetry(seconds) : nil
+        } ?? nil
+    }
+
+    /// - Returns: whether Postgres must reload its settings.
+    func retryQuickly() throws -> Bool {
+        try Self.moves.withLock { moves in
+            moves += 1
+            return try setRetry(nil)
+        }
+    }
+
+    private func setRetry(_ seconds: Int?) throws -> Bool {
+        guard Files.exists(settingsFile) else { return false }
+        let lines = try Files.readText(settingsFile).split(separator: "\n").filter { !$0.hasPrefix(" ") }.map(
+            String.init)
+        let wanted =
+            lines.filter { !$0.hasPrefix(Self.retryKey) }
+            + (seconds.map { ["\(Self.retryKey) = '\($0)s'"] } ?? [])
+        if wanted == lines { return false }
+        try Files.overwrite(settingsFile, Self.sector(wanted.map { $0 + "\n" }.joined()))
+        return true
     }
 }

@@ -72,19 +72,18 @@ extension Node {
         case .keys:
             // A member can catch up by one secret only.
             let behind = document.security?.behind ?? []
-            guard let first = behind.first else { return nil }
-            return .tryAgain(
-                "the last rotation has not reached \(behind.map(\.name).joined(separator: ", ")): bring the "
-                    + "missing members back, or remove those that are gone for good "
-                    + "(`matriarch member remove \(first)`)")
+            guard !behind.isEmpty else { return nil }
+            return .tryAgain("the last rotation has not reached " + laggards(behind))
         case .replicationPassword
         where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
-            let names = membersWithoutPassword(document).map(\.name).joined(separator: ", ")
-            return .tryAgain(
-                "the last \(Node.formerPasswordLimit) passwords have not reached \(names): bring the missing "
-                    + "members back, or remove those that are gone for good")
+            let names = laggards(membersWithoutPassword(document))
+            return .tryAgain("the last \(Node.formerPasswordLimit) passwords have not reached \(names)")
         case .access, .operatorPassword, .replicationPassword: return nil
         }
+    }
+
+    private func laggards(_ members: [MemberID]) -> String {
+        SecurityStatus.laggards(members.map(\.name), away: members.filter { !isReachable($0) }.map(\.name))
     }
 
     /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
@@ -135,5 +134,21 @@ extension Security {
         guard var new else { return }
         new.retired = Array((new.retired + (secret?.retired ?? [])).prefix(RotatedSecret.retiredLimit))
         secret = new
+    }
+}
+
+extension SecurityStatus {
+    /// Names the members that a rotation has not reached, and what to do. Only one that is away may be gone.
+    public static func laggards(_ names: [String], away: [String]) -> String {
+        var remedies: [String] = []
+        if let first = names.first(where: away.contains) {
+            remedies.append(
+                "bring the missing members back, or remove those that are gone for good "
+                    + "(`matriarch member remove \(first)`)")
+        }
+        if let first = names.first(where: { !away.contains($0) }) {
+            remedies.append("\(first) is there, and `matriarch explain \(first)` says what holds it up")
+        }
+        return names.joined(separator: ", ") + ": " + remedies.joined(separator: "; ")
     }
 }

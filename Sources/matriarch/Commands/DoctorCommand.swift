@@ -20,6 +20,10 @@ struct DoctorCommand {
             findings += MachineFacts(of: configuration).findings
             if code == .unreachable { findings += DoctorCommand.portFindings(configuration) }
         }
+        // A running agent knows only the files that it has started with.
+        findings += AgentUser(of: configuration).findings.filter { own in
+            !findings.contains { $0.text == own.text && $0.node == configuration.nodeName }
+        }
         findings += DoctorCommand.clockFindings
         for index in findings.indices where findings[index].node.isEmpty {
             findings[index].node = configuration.nodeName

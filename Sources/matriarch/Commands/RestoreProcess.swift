@@ -1,4 +1,5 @@
 import Config
+import Control
 import Glibc
 import Platform
 import Postgres
@@ -33,10 +34,7 @@ struct RestoreProcess {
             user = (geteuid(), getegid())
             return
         }
-        let data = configuration.dataDirectory
-        let owner = [data, configuration.stateDirectory, Files.directory(of: data)]
-            .compactMap { try? Files.owner(of: $0).uid }.first { $0 != 0 }
-        guard let entry = (owner.map { getpwuid($0) } ?? getpwnam("postgres"))?.pointee else {
+        guard let entry = getpwuid(AgentUser(of: configuration).uid)?.pointee, entry.pw_uid != 0 else {
             throw BackupError("Postgres does not run as root: run this as the user that runs matriarchd")
         }
         user = (entry.pw_uid, entry.pw_gid)

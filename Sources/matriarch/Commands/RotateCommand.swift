@@ -35,12 +35,9 @@ struct RotateCommand {
         let before = try rotation.progress()
         if invocation.has("dry-run") {
             let status = try rotation.status()
-            if let missing = status.security?.withFormerSecret, let first = missing.first {
-                throw Rotation.Failure(
-                    .tryAgain,
-                    "the last rotation has not reached \(missing.joined(separator: ", ")): bring the missing "
-                        + "members back, or remove those that are gone for good "
-                        + "(`matriarch member remove \(first)`)")
+            if let missing = status.security?.withFormerSecret, !missing.isEmpty {
+                let names = SecurityStatus.laggards(missing, away: status.away)
+                throw Rotation.Failure(.tryAgain, "the last rotation has not reached \(names)")
             }
             return .planOfSecret(before, status)
         }

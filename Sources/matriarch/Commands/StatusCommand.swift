@@ -77,7 +77,7 @@ struct StatusCommand {
     /// Redraws the status in place. While the agent is silent the last status stays, with its age.
     private func watch() -> ExitCode {
         var last: (report: StatusReport, at: Int64)?
-        StandardOutput.say("\u{1B}[2J")
+        StandardOutput.say(Screen.control("2J"))
         while true {
             let screen = Screen.current
             let (answer, code, complaint) = conversation.answer(to: .status, silence: StatusCommand.silence)
@@ -101,7 +101,7 @@ struct StatusCommand {
     /// below.
     private func draw(_ lines: [String], _ screen: Screen) {
         let room = max(1, (StandardOutput.size?.rows ?? 24) - 1)
-        let shown = lines.prefix(room).map { screen.cut($0) + "\u{1B}[K\n" }.joined()
-        StandardOutput.say("\u{1B}[H" + shown + "\u{1B}[J")
+        let shown = lines.prefix(room).map { screen.cut($0) + Screen.control("K") + "\n" }.joined()
+        StandardOutput.say(Screen.control("H") + shown + Screen.control("J"))
     }
 }

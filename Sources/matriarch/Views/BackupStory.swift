@@ -21,7 +21,7 @@ struct BackupStory {
             !isSameStage
                 || (progress.stage == .copying && progress.percent / step != (before?.percent ?? 0) / step)
         else { return "" }
-        let rewrite = isTerminal && before?.stage == .copying && isSameStage ? "\u{1B}[A\u{1B}[2K" : ""
+        let rewrite = isTerminal && before?.stage == .copying && isSameStage ? Screen.control("A", "2K") : ""
         return rewrite + line(for: progress, at: now) + "\n"
     }
 

@@ -3,11 +3,11 @@ import Platform
 /// Where an answer is shown: how wide it may be, and whether colours are understood there.
 struct Screen {
     enum Colour: String {
-        case good = "\u{1B}[32m"
-        case warning = "\u{1B}[33m"
-        case bad = "\u{1B}[31m"
-        case faint = "\u{1B}[2m"
-        case strong = "\u{1B}[1m"
+        case good = "32m"
+        case warning = "33m"
+        case bad = "31m"
+        case faint = "2m"
+        case strong = "1m"
     }
 
     let hasColours: Bool
@@ -23,17 +23,22 @@ struct Screen {
     }
 
     func paint(_ text: String, _ colour: Colour) -> String {
-        hasColours ? colour.rawValue + text + Screen.plain : text
+        hasColours ? Screen.control(colour.rawValue) + text + Screen.plain : text
     }
 
-    private static let plain = "\u{1B}[0m"
+    /// Control sequences for the terminal, each given without its introducer.
+    static func control(_ codes: String...) -> String {
+        codes.map { "\(StandardOutput.escape)[\($0)" }.joined()
+    }
+
+    private static let plain = control("0m")
 
     /// The line as far as it fits; escapes take no room.
     func cut(_ line: String) -> String {
         guard let width, Screen.length(of: line) > width else { return line }
         var (kept, count, isEscape) = ("", 0, false)
         for character in line {
-            if character == "\u{1B}" { isEscape = true }
+            if character == StandardOutput.escape { isEscape = true }
             if !isEscape {
                 count += 1
                 if count >= width { break }
@@ -47,7 +52,7 @@ struct Screen {
     static func length(of line: String) -> Int {
         var (count, isEscape) = (0, false)
         for character in line {
-            if character == "\u{1B}" { isEscape = true }
+            if character == StandardOutput.escape { isEscape = true }
             if !isEscape { count += 1 }
             if character == "m" { isEscape = false }
         }
@@ -56,7 +61,7 @@ struct Screen {
 
     /// Wraps a sentence behind a heading, with a hanging indent.
     func hang(_ text: String, behind heading: String) -> [String] {
-        let indent = Screen.length(of: heading)
+        let (text, indent) = (StandardOutput.visible(text), Screen.length(of: heading))
         guard let width, width > indent + Screen.narrowest else { return [heading + text] }
         var lines: [String] = []
         var line = ""

@@ -84,14 +84,8 @@ struct SessionList: Encodable, Equatable {
                 "\(line.pid)", line.user, line.database, line.application, line.state,
                 line.tls ? "yes" : "no", line.address ?? (line.way == .unknown ? "" : "local"),
                 line.node ?? "(\(line.way.rawValue))",
-            ].map(Self.cell)
+            ].map { $0.isEmpty ? "-" : $0 }
         }
         return TextTable.lines([header] + rows)
-    }
-
-    /// Users choose their names, which must not steer the operator's terminal.
-    private static func cell(_ text: String) -> String {
-        let scalars = text.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : $0 }
-        return text.isEmpty ? "-" : String(String.UnicodeScalarView(scalars))
     }
 }

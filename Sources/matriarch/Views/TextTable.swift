@@ -1,6 +1,9 @@
+import Platform
+
 /// Rows in columns as wide as their widest cell, two spaces apart.
 enum TextTable {
     static func lines(_ rows: [[String]]) -> [String] {
+        let rows = rows.map { $0.map { StandardOutput.visible($0) } }
         let widths = (rows.first ?? []).indices.map { column in
             rows.map { Screen.length(of: $0[column]) }.max() ?? 0
         }

@@ -57,7 +57,8 @@ final class Doctor {
         let configuration = node.configuration
         let members = node.document?.members ?? []
         let name = configuration.nodeName
-        let own = node.status().members.first { $0.name == name }
+        let lines = node.status().members
+        let own = lines.first { $0.name == name }
         let checks = own.map { CheckFindings.of(node.checks, member: $0, at: Agent.now()) } ?? []
         let known =
             checks + LinkFindings(node: node, network: network).findings
@@ -66,7 +67,7 @@ final class Doctor {
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
         }
         let secret: @Sendable () -> [Finding] = { [document = node.document] in
-            SecretFiles(configuration).findings(document, node: name)
+            SecretFiles(configuration).findings(document, node: name, members: lines)
         }
         do {
             try worker.submit(
@@ -80,7 +81,9 @@ final class Doctor {
         remedy: "there: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
 
     private static func slowFindings(_ configuration: Configuration, _ members: [Member]) -> [Finding] {
-        var findings = MachineFacts(of: configuration).findings + proofFindings(configuration)
+        let unreadable = AgentUser(of: configuration).findings
+        var findings = MachineFacts(of: configuration).findings
+        findings += unreadable.isEmpty ? proofFindings(configuration) : unreadable
         // Without a cluster there is no Postgres to ask.
         guard configuration.nodeKind == .data, !members.isEmpty else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
@@ -169,20 +172,36 @@ final class Doctor {
             let limit = Doctor.timeout + .seconds(1)
             examineNode { [weak self] mine in
                 self?.peers.ask(.findings, within: limit) { answers, silent in
-                    let others = answers.flatMap { answer in
-                        (try? JSONDecoder().decode([Finding].self, from: Data(answer.text.utf8))) ?? []
-                    }
-                    let missing = silent.map { name in
+                    let others = Doctor.findings(in: answers, silent: silent)
+                    let timed = clocks.filter { Doctor.reading(in: $0) != nil }.map(\.member)
+                    let untimed = answers.map(\.member).filter { !timed.contains($0) }.map {
                         Finding(
-                            .warning, "doctor",
-                            "its agent did not answer: only what other members see of it is shown",
-                            remedy: "there: matriarch doctor", node: name)
+                            .note, "clock", "its clock was not compared: no answer came in time",
+                            node: $0.name)
                     }
                     let cluster = CheckFindings.cluster(status, beside: mine + others)
-                    done(cluster + drift + mine + others + missing)
+                    done(cluster + drift + untimed + mine + others)
                 }
             }
         }
+    }
+
+    /// The members' findings, and one for each member whose findings are not known.
+    static func findings(in answers: [PeerQuestions.Answer], silent: [String]) -> [Finding] {
+        let (told, unreadable) = PeerQuestions.Answer.decoded(answers, as: [Finding].self)
+        let missing =
+            silent.map { ($0, "did not answer") }
+            + unreadable.map { ($0, "gave an answer that can't be read") }
+        return told.flatMap(\.value)
+            + missing.map { name, reason in
+                Finding(
+                    .warning, "doctor", "its agent \(reason): only what other members see of it is shown",
+                    remedy: "there: matriarch doctor", node: name)
+            }
+    }
+
+    private static func reading(in answer: PeerQuestions.Answer) -> ClockReading? {
+        try? JSONDecoder().decode(ClockReading.self, from: Data(answer.text.utf8))
     }
 
     static func clockFindings(
@@ -190,8 +209,7 @@ final class Doctor {
     ) -> [Finding] {
         let (mine, now) = (ClockReading().milliseconds, BootClock.now())
         return answers.compactMap { answer in
-            guard let theirs = try? JSONDecoder().decode(ClockReading.self, from: Data(answer.text.utf8))
-            else { return nil }
+            guard let theirs = reading(in: answer) else { return nil }
             // The peer read its clock about half a round trip before the answer arrived.
             let age = (now - answer.arrivedAt + answer.took / 2) / 1_000_000
             let offset = theirs.milliseconds + age - mine

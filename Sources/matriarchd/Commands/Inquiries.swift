@@ -45,10 +45,13 @@ final class Inquiries {
     /// What a switchover from the open primary would reset, in sentences.
     func unlogged(_ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
-        if primary.name == node.configuration.nodeName { return ownUnlogged { done($0 ?? []) } }
-        // An older agent does not answer, and a switchover does not depend on it.
+        let unknown = [
+            "unlogged tables, which a switchover empties, were not looked for: "
+                + "\(primary) did not answer in time"
+        ]
+        if primary.name == node.configuration.nodeName { return ownUnlogged { done($0 ?? unknown) } }
         peers.ask(.unlogged, only: [primary], within: Inquiries.budget * 2) { answers, _ in
-            done(answers.first.flatMap(Inquiries.decoded) ?? [])
+            done(answers.first.flatMap(Inquiries.decoded) ?? unknown)
         }
     }
 

@@ -62,7 +62,16 @@ struct SettingsComparison {
     ]
 
     /// The findings leave out the values, which may be secrets.
-    var findings: [Finding] { overruled + unequal }
+    var findings: [Finding] { overruled + unequal + uncompared }
+
+    private var uncompared: [Finding] {
+        guard members.count > 1 else { return [] }
+        return silent.map {
+            Finding(
+                .note, "settings", "its parameters were not compared with the others': no answer came",
+                node: $0)
+        }
+    }
 
     /// Settings that only wait for a restart are left out, because each member's report has them.
     private var overruled: [Finding] {

@@ -143,11 +143,9 @@ final class SettingsHandler {
                 let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []
                 let (me, kind) = (node.configuration.nodeName, node.configuration.nodeKind)
                 var trials: [(member: String, trial: SettingsTrial)] = kind == .data ? [(me, own)] : []
-                for answer in answers where holders.contains(answer.member) {
-                    let trial = try? JSONDecoder().decode(SettingsTrial.self, from: Data(answer.text.utf8))
-                    if let trial { trials.append((answer.member.name, trial)) }
-                }
-                self?.conclude(change, trials, silent, request, done)
+                let (told, unreadable) = PeerQuestions.Answer.decoded(answers, as: SettingsTrial.self)
+                trials += told.filter { holders.contains($0.member) }.map { ($0.member.name, $0.value) }
+                self?.conclude(change, trials, silent + unreadable, request, done)
             }
         }
     }
@@ -276,7 +274,8 @@ final class SettingsHandler {
             if let obstacle = trial.obstacle { lines.append("warning: not tested on \(member): \(obstacle)") }
         }
         if !silent.isEmpty {
-            lines.append("warning: not tested on \(silent.joined(separator: ", ")): no answer came in time")
+            lines.append(
+                "warning: not tested on \(silent.joined(separator: ", ")): no readable answer came in time")
         }
         return lines
     }

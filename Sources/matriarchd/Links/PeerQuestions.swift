@@ -44,6 +44,23 @@ final class PeerQuestions {
         let arrivedAt: Int64
         /// The round-trip time, in nanoseconds.
         let took: Int64
+
+        /// The values of the answers, and the members whose answer can't be read. The asker must not take
+        /// those for members that found nothing.
+        static func decoded<Value: Decodable>(
+            _ answers: [Answer], as type: Value.Type
+        ) -> (values: [(member: MemberID, value: Value)], unreadable: [String]) {
+            var (values, unreadable) = ([(member: MemberID, value: Value)](), [String]())
+            for answer in answers {
+                do {
+                    values.append(
+                        (answer.member, try JSONDecoder().decode(type, from: Data(answer.text.utf8))))
+                } catch {
+                    unreadable.append(answer.member.name)
+                }
+            }
+            return (values, unreadable)
+        }
     }
 
     private struct Waiting {
@@ -102,10 +119,8 @@ final class PeerQuestions {
     func gatherEvents(_ done: @escaping ([LoggedEvent], _ silent: [String]) -> Void) {
         let own = journal.newest
         ask(.events) { answers, silent in
-            let others = answers.map { answer in
-                (try? JSONDecoder().decode([LoggedEvent].self, from: Data(answer.text.utf8))) ?? []
-            }
-            done(LoggedEvent.merged([own] + others), silent)
+            let (others, unreadable) = Answer.decoded(answers, as: [LoggedEvent].self)
+            done(LoggedEvent.merged([own] + others.map(\.value)), (silent + unreadable).sorted())
         }
     }
 

@@ -7,10 +7,16 @@ import Supervision
 /// Reports cluster-wide settings whose local value differs from the cluster's. The local value counts only at
 /// bootstrap.
 struct LocalDifferences {
+    struct Difference: Equatable {
+        let level: EventRecord.Level
+        let text: String
+    }
+
     private let configuration: Configuration
     /// The credentials as read at the start; generated where none were configured.
     private let local: Credentials
     private var lastCompared: ClusterValues?
+    private var told: [Difference] = []
     /// A password that was rotated differs from its file by the operator's wish, which needs no report.
     private var isReplicationRotated: Bool
 
@@ -30,13 +36,13 @@ struct LocalDifferences {
         self.local = local
     }
 
-    /// One sentence for each setting that differs, if the cluster's values have changed since the last call.
-    mutating func news(_ document: ClusterDocument) -> [String] {
+    /// One sentence for each setting that has come to differ since the last call.
+    mutating func news(_ document: ClusterDocument) -> [Difference] {
         let me = document.member(MemberID(configuration.nodeName))
         let now = ClusterValues(
             primaryRegion: document.primaryRegion,
             region: document.primary?.member == me?.id ? me?.region : nil,
-            shared: configuration.withSharedSettings(of: document),
+            shared: configuration.withWantedSettings(of: document),
             credentials: document.credentials)
         guard now != lastCompared else { return [] }
         let before = lastCompared?.credentials ?? now.credentials
@@ -59,26 +65,33 @@ struct LocalDifferences {
         cluster.operatorRole = now.credentials.operatorRole
         cluster.adminRole = now.credentials.adminRole
         cluster.replicationRole = now.credentials.replicationRole
-        // The default of primary_region is this node's region, which says nothing of where the primary should
-        // be.
-        if !configuration.isSet("primary_region") { cluster.primaryRegion = configuration.primaryRegion }
-        // The default of tls is for new clusters. `doctor` tells an older cluster how to turn it on.
-        if !configuration.isSet("tls") { cluster.tls = configuration.tls }
-        if !configuration.isSet("tuning") { cluster.tuning = configuration.tuning }
-        if !configuration.isSet("disk_read_only_at") { cluster.diskReadOnlyAt = configuration.diskReadOnlyAt }
-        let values = configuration.changes(to: cluster).map { change in
+        // A default is nobody's wish, but for the region in which this node is to be.
+        let changes = configuration.changes(to: cluster).filter {
+            configuration.isSet($0.key) || $0.key == "region"
+        }
+        let values = changes.map { change in
             let place = "\(configuration.origin(of: change.key))"
-            return
-                "\(change.key) = '\(change.old)' (\(place)) is not acted on: the cluster has "
-                + "'\(change.new)'\(Self.way(to: change.old, of: change.key))"
+            // A shared setting differs after each `config set`, as it should.
+            return Difference(
+                level: SharedSetting(rawValue: change.key) == nil ? .warning : .notice,
+                text: "\(change.key) = '\(change.old)' (\(place)) is not acted on: the cluster has "
+                    + "'\(change.new)'\(Self.way(to: change.old, of: change.key))")
         }
         let isOperatorRotated = document.security?.operatorPasswordRevision ?? 0 > 0
-        return values + passwords(now.credentials, isOperatorRotated: isOperatorRotated)
+        let all =
+            values
+            + passwords(now.credentials, isOperatorRotated: isOperatorRotated).map {
+                Difference(level: .warning, text: $0)
+            }
+        defer { told = all }
+        return all.filter { !told.contains($0) }
     }
 
     private static func way(to wanted: String, of key: String) -> String {
         if SharedSetting(rawValue: key) != nil {
-            return "; `matriarch config set \(key)=\(wanted)` changes it on all members"
+            return
+                ". The value here counts only at bootstrap, and may be removed; "
+                + "`matriarch config set` changes the cluster's"
         }
         let advice = [
             "primary_region":

@@ -158,8 +158,8 @@ final class Agent {
 
     private func reportDifferences() {
         guard let document = local.node.document else { return }
-        for text in differences.news(document) {
-            tell(.settingDiffers, .warning, text)
+        for difference in differences.news(document) {
+            tell(.settingDiffers, difference.level, difference.text)
         }
     }
 

@@ -1,5 +1,6 @@
 import Config
 import Consensus
+import Control
 import FoundationEssentials
 import Glibc
 import Peers
@@ -59,7 +60,8 @@ extension Configuration {
     /// For --check-config: the problems that would stop the start although every setting is valid. Nothing is
     /// created.
     ///
-    /// As root it checks only what does not depend on the user, because matriarchd never runs as root.
+    /// matriarchd never runs as root. So root checks files with the rights of the agent's user, and leaves
+    /// out the directories, which systemd may have yet to make.
     func startProblems() -> [String] {
         let isRoot = geteuid() == 0
         var problems: [String] = []
@@ -79,11 +81,13 @@ extension Configuration {
         }
         if !isRoot, let problem = stateProblem() { problems.append(problem) }
         do { try checkBootstrap() } catch { problems.append("\(error)") }
+        let user = AgentUser(of: self)
+        let unreadable = user.findings.map { "\($0.text): \($0.remedy ?? "")" }
+        guard unreadable.isEmpty else { return problems + unreadable }
         do { _ = try credentials() } catch { problems.append("\(error)") }
         let proofs = [clusterSecretFile, tlsCertificateFile, tlsKeyFile, tlsCAFile, tlsCAKeyFile]
-            .compactMap { $0 }
-        if proofs.isEmpty || isRoot && proofs.allSatisfy(Files.exists) { return problems }
-        do { _ = try loadProof() } catch { problems.append("\(error)") }
+        if proofs.allSatisfy({ $0 == nil }), !Files.exists(clusterSecretPath) { return problems }
+        do { _ = try user.withRights { try loadProof() } } catch { problems.append("\(error)") }
         return problems
     }
 

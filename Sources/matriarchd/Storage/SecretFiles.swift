@@ -70,7 +70,7 @@ struct SecretFiles: Sendable {
     }
 
     /// What `doctor` says of the rotated secret on the node of this name.
-    func findings(_ document: ClusterDocument?, node: String) -> [Finding] {
+    func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.Line]) -> [Finding] {
         guard let security = document?.security, let rotated = security.secret else { return [] }
         var findings: [Finding] = []
         if let found = try? ClusterSecret.load(configured), found.hexadecimal != rotated.current,
@@ -83,14 +83,19 @@ struct SecretFiles: Sendable {
                         + "member needs that file",
                     remedy: "there: cp \(copy) \(configured)"))
         }
-        if let first = security.behind.first, document?.primaryMember?.name == node {
-            let names = security.behind.map(\.name).joined(separator: ", ")
-            findings.append(
-                Finding(
-                    .warning, "secret", "the former secret is still accepted in the name of \(names)",
-                    remedy: "bring them back, or if one is gone for good: matriarch member remove \(first)"))
-        }
+        guard document?.primaryMember?.name == node else { return findings }
         return findings
+            + members.filter { security.behind.contains(MemberID($0.name)) }.map { member in
+                let text = "the former secret is still accepted in the name of \(member.name)"
+                guard member.reachable else {
+                    let remedy =
+                        "bring it back, or if it is gone for good: matriarch member remove \(member.name)"
+                    return Finding(.warning, "secret", text + ", which can't be reached", remedy: remedy)
+                }
+                let cause = member.reason ?? "its Postgres has not loaded the new certificates yet"
+                return Finding(
+                    .warning, "secret", "\(text): \(cause)", remedy: "matriarch explain \(member.name)")
+            }
     }
 }
 

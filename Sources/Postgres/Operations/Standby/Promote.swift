@@ -16,6 +16,8 @@ struct Promote {
         let doing = "promoting to timeline \(plan.timeline)"
         let state = try context.guardEndpoint.state()
         guard state.epoch != nil else { throw PostgresError.refused(doing, "the guard is not armed") }
+        // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
+        if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
         let report = OperationContext.report(by: context.statusQuery)
         if report.state == .standby, ClosedStandby(instance: context.instance).end != nil,
             !context.acceptsSessions()

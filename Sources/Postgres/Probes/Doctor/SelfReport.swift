@@ -150,8 +150,8 @@ extension PostgresInstance {
                        select string_agg(substr(path, strpos(path, '=') + 1), ':')
                        from pg_db_role_setting other, unnest(other.setconfig) path
                        where starts_with(path, 'dynamic_library_path=')
-                           and (0 in (other.setrole, s.setrole) or other.setrole = s.setrole)
-                           and (0 in (other.setdatabase, s.setdatabase) or other.setdatabase = s.setdatabase)))
+                           and (s.setrole = 0 or other.setrole in (0, s.setrole))
+                           and (s.setdatabase = 0 or other.setdatabase in (0, s.setdatabase))))
             from pg_db_role_setting s left join pg_roles r on r.oid = setrole
                  left join pg_database d on d.oid = setdatabase, unnest(setconfig) line
             where line ~ '^(session|local)_preload_libraries=' order by 1 limit 1000

@@ -1,0 +1,84 @@
+public import Config
+internal import Glibc
+internal import Platform
+public import Supervision
+
+/// The user that matriarchd runs as, and whether that user can read the files that a start needs. Root can
+/// read them all, so its checks take this user's rights.
+public struct AgentUser {
+    /// For root the owner of the node's data, or else `postgres`. It is 0 where there is no such user.
+    public let uid: UInt32
+    private let configuration: Configuration
+
+    public init(of configuration: Configuration) {
+        self.configuration = configuration
+        guard geteuid() == 0 else {
+            uid = geteuid()
+            return
+        }
+        let data = configuration.dataDirectory
+        let owner = [data, configuration.stateDirectory, Files.directory(of: data)]
+            .compactMap { try? Files.owner(of: $0).uid }.first { $0 != 0 }
+        uid = owner ?? getpwnam("postgres")?.pointee.pw_uid ?? 0
+    }
+
+    /// Does something with this user's rights. For root that changes the rights of all threads meanwhile.
+    public func withRights<Value>(_ work: () throws -> Value) throws -> Value {
+        guard geteuid() == 0, uid != 0 else { return try work() }
+        var groups = [gid_t](repeating: 0, count: Int(max(0, getgroups(0, nil))))
+        let (count, group) = (getgroups(Int32(groups.count), &groups), getegid())
+        defer {
+            if seteuid(0) != 0 || setegid(group) != 0 || setgroups(Int(max(0, count)), groups) != 0 {
+                Log.warning("root's rights can't be taken back")
+            }
+        }
+        let entry = getpwuid(uid)?.pointee
+        let gid = entry?.pw_gid ?? uid
+        try system("initgroups") { entry.map { initgroups($0.pw_name, gid) } ?? setgroups(0, nil) }
+        try system("setegid") { setegid(gid) }
+        try system("seteuid") { seteuid(uid) }
+        return try work()
+    }
+
+    /// The files that are there and that this user can't read. Other users than root and the agent's can't
+    /// tell.
+    public var findings: [Finding] {
+        let owner = try? Files.owner(of: configuration.stateDirectory).uid
+        guard geteuid() == 0 || owner == geteuid() else { return [] }
+        return files.compactMap { what, path in
+            guard let reason = obstacle(toReading: path) else { return nil }
+            let name = getpwuid(uid).map { String(cString: $0.pointee.pw_name) } ?? "\(uid)"
+            return Finding(
+                .alarm, "files", "the agent would not start: \(name) can't read \(what) '\(path)': \(reason)",
+                remedy: "chown \(name) \(path), and let that user enter the directories above it")
+        }
+    }
+
+    private var files: [(what: String, path: String)] {
+        let standard = ConfigurationSources.standardPath
+        let isStandard = Setting.all.contains {
+            if case .file(standard, _) = configuration.origin(of: $0.key) { true } else { false }
+        }
+        let named: [(String, String?)] = [
+            ("its settings", isStandard ? standard : nil),
+            ("cluster_secret_file", configuration.clusterSecretPath),
+            ("tls_certificate_file", configuration.tlsCertificateFile),
+            ("tls_key_file", configuration.tlsKeyFile), ("tls_ca_file", configuration.tlsCAFile),
+            ("tls_ca_key_file", configuration.tlsCAKeyFile),
+            ("operator_password_file", configuration.operatorPasswordFile),
+            ("replication_password_file", configuration.replicationPasswordFile),
+        ]
+        return named.compactMap { what, path in
+            path.flatMap { Files.exists($0) ? (what: what, path: $0) : nil }
+        }
+    }
+
+    private func obstacle(toReading path: String) -> String? {
+        do {
+            try withRights {
+                _ = close(try system("open", path) { open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK) })
+            }
+            return nil
+        } catch { return (error as? SystemError)?.reason ?? "\(error)" }
+    }
+}

@@ -1,0 +1,91 @@
+import Glibc
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("No false or harmful advice", .requiresHerd) struct AdviceTests {
+        @Test("A file that the agent's user can't read fails the checks of root too", .requiresRoot)
+        func unreadable() throws {
+            let herd = try Arena.wholeHerd()
+            let node = herd.nodes[0]
+            let settings = try Files.readText(node.configurationPath)
+            func asRoot(_ program: String, _ word: String, _ config: String) throws -> Tool.Outcome {
+                try Tool.attempt([herd.programs[program], word, "--config", config], within: Arena.patience)
+            }
+            #expect(try asRoot("matriarchd", "--check-config", node.configurationPath).status == 0)
+            for key in ["cluster_secret_file", "operator_password_file"] {
+                let (file, config) = ("\(node.directory)/roots", "\(node.directory)/roots.conf")
+                try Files.overwrite(file, Array((String(repeating: "a1", count: 32) + "\n").utf8))
+                let others = settings.split(separator: "\n").filter { !$0.hasPrefix(String(key.dropLast(5))) }
+                try Files.replaceDurably(
+                    config, Array((others.joined(separator: "\n") + "\n\(key) = '\(file)'\n").utf8))
+                let checked = try asRoot("matriarchd", "--check-config", config)
+                #expect(checked.status == 78 && checked.error.contains("can't read \(key)"), "\(checked)")
+                let examined = try asRoot("matriarch", "doctor", config)
+                #expect(examined.status == 1 && examined.output.contains("can't read \(key)"), "\(examined)")
+            }
+        }
+
+        @Test("Control characters in names are shown, and don't reach the terminal")
+        func names() throws {
+            let herd = try Arena.wholeHerd()
+            let primary = try herd.primary()
+            let session = try Session(primary.database, within: Arena.patience)
+            let name = "\"a\u{1B}[2J\r\u{7}\u{9B}\u{202E}b\""
+            try session.run("create role \(name) login superuser")
+            try session.run("create database \(name)")
+            defer { for kind in ["database", "role"] { _ = try? session.run("drop \(kind) \(name)") } }
+            let commands = [
+                ["user", "list"], ["database", "list"], ["database", "list", "--json"], ["doctor"],
+                ["explain", name],
+            ]
+            for words in commands {
+                let outcome = try primary.command(words)
+                let text = outcome.output + outcome.error
+                let raw = text.unicodeScalars.filter {
+                    "\u{1B}\r\u{7}\u{9B}\u{202E}".unicodeScalars.contains($0)
+                }
+                #expect(raw.isEmpty, "\(words): \(text.debugDescription)")
+                if words != ["doctor"] { #expect(text.contains(#"a\u001b[2J"#), "\(text.debugDescription)") }
+            }
+        }
+
+        @Test("A member that is there and behind a rotation is not to be removed")
+        func behind() throws {
+            try Arena.trial(on: try Arena.makeHerd(), once: .counted(2)) { herd, _ in
+                let primary = try herd.primary()
+                let session = try Session(primary.database, within: Arena.patience)
+                try herd.until("tls is on") {
+                    try primary.order("config", "show").output.contains(#/tls +on/#)
+                }
+                try session.run("alter system set ssl_ecdh_curve = 'secp384r'")
+                _ = try primary.command("secret", "rotate", "--yes", within: .seconds(120))
+                let told = try primary.command("doctor").output
+                #expect(told.contains("still accepted") && told.contains("has not loaded"), "\(told)")
+                let again = try ["--dry-run", "--yes"].map {
+                    try primary.command("secret", "rotate", $0).error
+                }
+                #expect(again.allSatisfy { $0.contains("has not reached") }, "\(again)")
+                #expect(([told] + again).allSatisfy { !$0.contains("member remove") }, "\(told) \(again)")
+            }
+        }
+
+        @Test("A standby without a stream tries less often, and as often as before when it has one")
+        func retries() throws {
+            let herd = try Arena.wholeHerd()
+            let primary = try herd.primary()
+            let standby = herd.others(than: primary)[0]
+            func interval() throws -> String? {
+                try Session(standby.database, within: Arena.patience).value(
+                    "show wal_retrieve_retry_interval")
+            }
+            for node in herd.others(than: standby) { try node.losePower() }
+            try herd.until("it backs off", within: .seconds(40)) { try interval() != "100ms" }
+            for node in herd.others(than: standby) { try node.returnPower() }
+            try herd.until(.counted(2), within: Arena.patience)
+            try herd.until("it is quick again") { try interval() == "100ms" }
+        }
+    }
+}
