@@ -28,10 +28,11 @@ extension RealPostgres {
                 for replaced in [[primary], herd.nodes] {
                     for _ in 1...Self.rounds {
                         try replace(replaced, in: herd)
+                        #expect(watches.flatMap { $0.takeFaults() } == [])
                         try undisturbed.expect()
                     }
                 }
-                for watch in watches { #expect(watch.stop() == []) }
+                #expect(watches.flatMap { $0.takeFaults() } == [])
                 for (door, session) in sessions {
                     #expect(throws: Never.self, "\(door)") { try session.run("select 1") }
                 }
@@ -116,9 +117,12 @@ private final class CheckWatch: Sendable {
         if let fault { _ = faults.withLock { $0.insert("\(node.name) \(path): \(fault)") } }
     }
 
-    @discardableResult
-    func stop() -> [String] {
-        isStopped.store(true, ordering: .relaxed)
-        return faults.withLock { $0.sorted() }
+    func takeFaults() -> [String] {
+        faults.withLock { faults in
+            defer { faults = [] }
+            return faults.sorted()
+        }
     }
+
+    func stop() { isStopped.store(true, ordering: .relaxed) }
 }
