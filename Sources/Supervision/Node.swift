@@ -383,7 +383,9 @@ public struct Node: Sendable {
         let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.trouble
         let succeeded = outcome.result == .done
         guard let job = jobs.finished(id, error: error, at: now) else { return }
-        if let error { record(.failed, .warning, "\(job.order.kind.activity) failed on \(me): \(error)") }
+        // A stop ends the sessions of what runs beside it.
+        let level: EventRecord.Level = jobs.foreground?.order.kind == .stop ? .info : .warning
+        if let error { record(.failed, level, "\(job.order.kind.activity) failed on \(me): \(error)") }
         switch job.order {
         case .promote(let plan): concludePromotion(plan, outcome)
         case .follow(let upstream):

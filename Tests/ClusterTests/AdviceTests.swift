@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Glibc
 import Lab
 import Platform
@@ -63,7 +64,7 @@ extension RealPostgres {
                 try session.run("alter system set ssl_ecdh_curve = 'secp384r'")
                 _ = try primary.command("secret", "rotate", "--yes", within: .seconds(120))
                 let told = try primary.command("doctor").output
-                #expect(told.contains("still accepted") && told.contains("has not loaded"), "\(told)")
+                #expect(told.contains("still accepted") && told.contains("secp384r"), "\(told)")
                 let again = try ["--dry-run", "--yes"].map {
                     try primary.command("secret", "rotate", $0).error
                 }
@@ -86,6 +87,62 @@ extension RealPostgres {
             for node in herd.others(than: standby) { try node.returnPower() }
             try herd.until(.counted(2), within: Arena.patience)
             try herd.until("it is quick again") { try interval() == "100ms" }
+        }
+
+        private struct Finding: Decodable {
+            let subject: String
+            let severity: String
+            let text: String
+        }
+
+        @Test("A healthy cluster that was run by the manual has no warning")
+        func byTheManual() throws {
+            try Arena.trial(on: try Arena.makeHerd(lease: Arena.longLease), once: .counted(2)) { herd, _ in
+                let node = try herd.primary()
+                try node.order("config", "set", "tls=on", "tuning=auto")
+                try node.order("config", "set", "tls_names=db.example.com")
+                try node.order("config", "set", "maximum_lag_on_failover=2MB", "disk_read_only_at=99%")
+                try node.order("config", "set", "lease_duration=7s")
+                try node.order(
+                    "config", "set", "synchronous_mode=quorum", "work_mem=6MB", "max_connections=120")
+                let networks = [
+                    "10.0.0.0/8", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15",
+                ]
+                let lines = networks.map { "host all all \($0) scram-sha-256\n" }.joined()
+                let rules = node.directory + "/rules.conf"
+                try Files.overwrite(rules, Array(lines.utf8), mode: 0o644)
+                try node.order("access", "set", rules, "--yes")
+                try node.order("secret", "rotate", "--yes")
+                try node.order("password", "rotate", "replication", "--yes")
+                try node.order("restart", "--rolling", within: .seconds(240))
+                try herd.until(herd.bearsALoss, within: Arena.patience)
+                try node.order("switchover")
+                for member in herd.nodes {
+                    try herd.until(herd.bearsALoss, within: Arena.patience)
+                    try member.stop()
+                    try member.start()
+                    try herd.until(herd.isWhole, within: Arena.patience)
+                }
+                try herd.until("status is content") { try node.command("status", "--check").status == 0 }
+
+                // The machine of the tests is busy, and not set up by the manual.
+                let examined = try node.command("doctor", "--json").output
+                let findings = try JSONDecoder().decode([Finding].self, from: Data(examined.utf8)).filter {
+                    ["warning", "alarm"].contains($0.severity)
+                        && !["checks", "clock", "limits", "machine", "memory"].contains($0.subject)
+                }
+                #expect(findings.isEmpty)
+                let events = try node.order("events", "--json").output.split(separator: "\n")
+                for line in events where line.contains(#/"level":"(warning|alarm)"/#) {
+                    Issue.record("\(line)")
+                }
+                for member in herd.nodes {
+                    for line in member.log().split(separator: "\n")
+                    where line.contains(#/^\S+ (warning|error|alarm): /#) {
+                        Issue.record("\(member.name): \(line)")
+                    }
+                }
+            }
         }
     }
 }

@@ -188,7 +188,7 @@ final class ControlSocket {
         let before = book.directive
         switch book.take(directive) {
         case .stale(let highest):
-            Log.warning(
+            Log.info(
                 "a route with an old epoch is ignored",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
             send(.ignored("epoch \(highest) was seen"), to: fd)

@@ -67,7 +67,11 @@ final class Doctor {
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
         }
         let secret: @Sendable () -> [Finding] = { [document = node.document] in
-            SecretFiles(configuration).findings(document, node: name, members: lines)
+            SecretFiles(configuration).findings(document, node: name, members: lines) {
+                NextStart.objection(at: configuration.postgresInstance).map {
+                    "Postgres can't load its files: \($0)"
+                }
+            }
         }
         do {
             try worker.submit(

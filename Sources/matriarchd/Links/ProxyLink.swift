@@ -65,6 +65,9 @@ final class ProxyLink {
             switch report {
             case .connected: self?.connected()
             case .lost(let reason): self?.lost(reason)
+            // Right after a switchover the former primary's last news of another is of an older epoch.
+            case .refused(let reason) where reason.hasPrefix("epoch "):
+                Log.info("the proxy keeps its route: \(reason)")
             case .refused(let reason): Log.error("the proxy refuses this agent: \(reason)")
             }
         }

@@ -70,7 +70,11 @@ struct SecretFiles: Sendable {
     }
 
     /// What `doctor` says of the rotated secret on the node of this name.
-    func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.Line]) -> [Finding] {
+    ///
+    /// - Parameter failure: why this node's Postgres can't load its files.
+    func findings(
+        _ document: ClusterDocument?, node: String, members: [StatusReport.Line], failure: () -> String?
+    ) -> [Finding] {
         guard let security = document?.security, let rotated = security.secret else { return [] }
         var findings: [Finding] = []
         if let found = try? ClusterSecret.load(configured), found.hexadecimal != rotated.current,
@@ -83,19 +87,22 @@ struct SecretFiles: Sendable {
                         + "member needs that file",
                     remedy: "there: cp \(copy) \(configured)"))
         }
-        guard document?.primaryMember?.name == node else { return findings }
-        return findings
-            + members.filter { security.behind.contains(MemberID($0.name)) }.map { member in
-                let text = "the former secret is still accepted in the name of \(member.name)"
-                guard member.reachable else {
-                    let remedy =
-                        "bring it back, or if it is gone for good: matriarch member remove \(member.name)"
-                    return Finding(.warning, "secret", text + ", which can't be reached", remedy: remedy)
-                }
-                let cause = member.reason ?? "its Postgres has not loaded the new certificates yet"
-                return Finding(
-                    .warning, "secret", "\(text): \(cause)", remedy: "matriarch explain \(member.name)")
+        // A member that is there speaks for itself, since only it can try its Postgres.
+        let isPrimary = document?.primaryMember?.name == node
+        for member in members where security.behind.contains(MemberID(member.name)) {
+            let text = "the former secret is still accepted in the name of \(member.name)"
+            if member.name == node {
+                let cause = failure() ?? member.reason ?? "it has not put the new keys into force yet"
+                let remedy = "mend that, and it catches up by itself; see matriarch explain \(node)"
+                findings.append(Finding(.warning, "secret", "\(text): \(cause)", remedy: remedy))
+            } else if isPrimary, !member.reachable {
+                let remedy =
+                    "bring it back, or if it is gone for good: matriarch member remove \(member.name)"
+                findings.append(
+                    Finding(.warning, "secret", text + ", which can't be reached", remedy: remedy))
             }
+        }
+        return findings
     }
 }
 

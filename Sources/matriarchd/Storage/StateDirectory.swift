@@ -62,8 +62,8 @@ struct StateDirectory {
         switch try read() {
         case .empty:
             let fresh = StateDirectory.fresh(member, .none, nil)
-            loaded = Loaded(
-                durable: fresh, sameBoot: false, notices: ["a new instance: no state in \(path) yet"])
+            loaded = Loaded(durable: fresh, sameBoot: false, notices: [])
+            Log.notice("a new instance: no state in \(path) yet")
             do { try file.store(StateDirectory.encode(fresh)) } catch {
                 throw Self.unusable("state_directory", path, error)
             }
