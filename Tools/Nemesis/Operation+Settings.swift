@@ -33,8 +33,8 @@ extension Operation {
         },
         Operation(name: "bad-setting") { admin in
             let settings = admin.draw(badSettings).split(separator: " ").map(String.init)
-            return
-                "\(admin.order(["config", "set"] + settings, undo: ["config", "reset"] + names(of: settings)))"
+            let undo = ["config", "reset"] + names(of: settings)
+            return "\(admin.order(["config", "set"] + settings, undo: undo))"
         },
     ]
 
