@@ -44,10 +44,10 @@ extension RealPostgres {
 
 extension RealPostgres.VersionTests {
     @Test(
-        "Commands on users work with a local agent or a primary of the earlier version",
-        .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"] != nil))
+        "Commands on users work with a local agent or a primary of release 0.2",
+        .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"] != nil))
     func accounts() throws {
-        let old = Programs(directory: try #require(ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]))
+        let old = Programs(directory: try #require(ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]))
         let herd = try Herd(Herd.Options(settings: ["lease_duration": "6s"]), programs: old)
         defer { _ = try? herd.destroy() }
         try herd.start()

@@ -9,8 +9,10 @@ extension RealPostgres {
     @Suite("Two versions", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
     struct VersionTests {
         private static let previous = ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]
+        /// Release 0.2, which knows neither TLS nor rotations.
+        private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
         private static let hint: Comment =
-            "MATRIARCH_PREVIOUS is not set: `make versions` builds the last release and runs this"
+            "the programs of earlier releases are not named: `make versions` builds them and runs this"
         private static let settings = ["lease_duration": "\(Int(Arena.lease.seconds))s"]
 
         @Test(
@@ -30,10 +32,10 @@ extension RealPostgres {
         }
 
         @Test(
-            "Founders of both versions begin a cluster as the earlier one does, and it refuses what is new",
-            .enabled(if: previous != nil, hint))
+            "Founders of 0.2 and of this version begin a cluster as 0.2 does, and it refuses what is new",
+            .enabled(if: oldest != nil, hint))
         func founders() throws {
-            let old = Programs(directory: try #require(Self.previous))
+            let old = Programs(directory: try #require(Self.oldest))
             let new = Programs(directory: BuiltPrograms.directory)
             let herd = try Herd(Herd.Options(settings: Self.settings), programs: new)
             try herd.nodes[2].install(old)
@@ -48,10 +50,10 @@ extension RealPostgres {
         }
 
         @Test(
-            "The leadership moves to a region of the earlier version, and back",
-            .enabled(if: previous != nil, hint))
+            "The leadership moves to a region of release 0.2, and back",
+            .enabled(if: oldest != nil, hint))
         func region() throws {
-            let old = Programs(directory: try #require(Self.previous))
+            let old = Programs(directory: try #require(Self.oldest))
             var options = Herd.Options(nodes: 6, settings: Self.settings)
             options.regions = ["scl", "scl", "scl", "ams", "ams", "ams"]
             let herd = try Herd(options, programs: Programs(directory: BuiltPrograms.directory))

@@ -1,6 +1,8 @@
+import Config
 import Consensus
 import Control
 import FoundationEssentials
+import Peers
 import Platform
 import Supervision
 import TestSupport
@@ -52,6 +54,23 @@ import Testing
         try place.write(text, to: "run/promise.json")
         #expect(try start().promise != nil)
         #expect(try JSONTree(text.utf8).missing(in: JSONTree(place.read("run/promise.json").utf8)) == [])
+    }
+
+    /// Release 0.2 had no rotations.
+    @Test(arguments: Recording.complete.filter { $0.release != "0.2" })
+    func aRotatedSecretAndPasswordAreFound(_ recording: Recording) throws {
+        try copy(recording)
+        let copy = place.file("state/rotated.secret")
+        try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: copy)
+        let rotated = try #require(try start().durable.hard.committed?.document.security?.secret)
+        #expect(try ClusterSecret.load(copy).hexadecimal == rotated.current)
+        #expect(try rotated.retired.map { $0 + "\n" } == [place.read("state/rotated.supersedes")])
+        var configuration = Configuration.readLeniently(
+            ConfigurationSources(machine: LocalMachine.facts, files: LocalMachine.files, path: nil, flags: [])
+        )
+        configuration.stateDirectory = place.file("state")
+        #expect(SecretFiles(configuration).copy == copy)
+        #expect(try CredentialFiles(configuration, loop: EventLoop()).wasReplicationRotated())
     }
 
     /// The journal passes over a line that it cannot read, so the lines are counted.

@@ -13,6 +13,8 @@ from stage import COMPUTES, Split, Stage
 
 # The last release, with which this code must run in one cluster.
 RELEASE = "485e954"
+# Release 0.2, whose agents know neither TLS nor rotations.
+OLDEST = "413b857"
 # Fresh for each run of the long tier, and printed.
 SEED = int(os.environ.get("SEED") or random.randrange(1_000, 1_000_000_000))
 OTHER_MAJORS = (14, 16, 17, 18)
@@ -35,6 +37,13 @@ SETUP = [
         share=1,
         optional=True,
     ),
+    Stage(
+        "fetch minors",
+        "scripts/postgres-minors",
+        after=("tools",),
+        share=1,
+        optional=True,
+    ),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -49,7 +58,11 @@ SETUP = [
         Stage(f"fetch {major}", f"scripts/postgres {major}", share=1, optional=True)
         for major in OTHER_MAJORS
     ),
-    Stage("build release", f"scripts/build-release {RELEASE}", minutes=30),
+    Stage(
+        "build release",
+        f"scripts/build-release {RELEASE} && scripts/build-release {OLDEST}",
+        minutes=40,
+    ),
 ]
 # Real clusters mostly wait, and can't begin before all is built. So seeds and nemeses do not delay the builds.
 TESTS_BUILT = ("build tests", "tools")
@@ -311,7 +324,10 @@ LONG = {
             variables={
                 "MATRIARCH_PREVIOUS": str(
                     ROOT / f".build/releases/{RELEASE}/.build/release"
-                )
+                ),
+                "MATRIARCH_OLDEST": str(
+                    ROOT / f".build/releases/{OLDEST}/.build/release"
+                ),
             },
         )
     ],
