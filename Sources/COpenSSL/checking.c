@@ -60,24 +60,66 @@ static int asks_for(const SSL *channel, const char *authorities) {
     return is_same;
 }
 
-int certificate_is_served(int socket, const char *certificate, const char *authorities) {
+// Postgres' answer to an SSLRequest: 'S' or 'N', or else it has not answered.
+static char request_tls(int socket) {
     static const uint8_t ssl_request[] = {0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f};
     char answer = 0;
     if (send(socket, ssl_request, sizeof ssl_request, MSG_NOSIGNAL) != sizeof ssl_request ||
-        recv(socket, &answer, 1, 0) != 1 || answer != 'S')
+        recv(socket, &answer, 1, 0) != 1)
         return 0;
+    return answer;
+}
+
+// NULL when the handshake fails. It verifies nothing.
+static SSL *begin_tls(int socket) {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     SSL *channel = context ? SSL_new(context) : NULL;
+    SSL_CTX_free(context);
+    if (channel && SSL_set_fd(channel, socket) && SSL_connect(channel) == 1) return channel;
+    SSL_free(channel);
+    return NULL;
+}
+
+// After an orderly end before the startup packet Postgres logs nothing.
+static void end_tls(SSL *channel) {
+    char rest;
+    if (channel && SSL_shutdown(channel) == 0) SSL_read(channel, &rest, 1);
+    SSL_free(channel);
+    ERR_clear_error();
+}
+
+int certificate_is_served(int socket, const char *certificate, const char *authorities) {
+    if (request_tls(socket) != 'S') return 0;
     BIO *source = BIO_new_file(certificate, "r");
     X509 *wanted = source ? PEM_read_bio_X509(source, NULL, no_password, NULL) : NULL;
-    int is_served = 0;
-    if (channel && SSL_set_fd(channel, socket) && SSL_connect(channel) == 1) {
-        X509 *shown = SSL_get0_peer_certificate(channel);
-        is_served = wanted && shown && X509_cmp(wanted, shown) == 0 && asks_for(channel, authorities);
-        // After an orderly end before the startup packet Postgres logs nothing.
-        if (SSL_shutdown(channel) == 0) SSL_read(channel, &answer, 1);
-    }
-    X509_free(wanted), BIO_free(source), SSL_free(channel), SSL_CTX_free(context);
-    ERR_clear_error();
+    SSL *channel = begin_tls(socket);
+    X509 *shown = channel ? SSL_get0_peer_certificate(channel) : NULL;
+    int is_served = wanted && shown && X509_cmp(wanted, shown) == 0 && asks_for(channel, authorities);
+    X509_free(wanted), BIO_free(source);
+    end_tls(channel);
     return is_served;
+}
+
+enum certificate_handshake certificate_shake_hands(int socket, char *reason, size_t reason_bytes) {
+    char answer = request_tls(socket);
+    if (answer != 'S') return answer == 'N' ? HANDSHAKE_DECLINED : HANDSHAKE_SILENCE;
+    ERR_clear_error();
+    SSL *channel = begin_tls(socket);
+    enum certificate_handshake outcome = HANDSHAKE_DONE;
+    const char *why = "";
+    if (!channel) {
+        // A timeout, or a server that has ended, says nothing of its TLS.
+        int is_refusal = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL &&
+                         ERR_GET_REASON(ERR_peek_error()) != SSL_R_UNEXPECTED_EOF_WHILE_READING;
+        outcome = is_refusal ? HANDSHAKE_FAILED : HANDSHAKE_SILENCE, why = ERR_reason_error_string(ERR_peek_error());
+    }
+    X509 *shown = channel ? SSL_get0_peer_certificate(channel) : NULL;
+    if (shown && X509_cmp_current_time(X509_get0_notAfter(shown)) < 0) {
+        outcome = HANDSHAKE_OUT_OF_DATE, why = "has expired";
+    } else if (shown && X509_cmp_current_time(X509_get0_notBefore(shown)) > 0) {
+        outcome = HANDSHAKE_OUT_OF_DATE, why = "is not valid yet";
+    }
+    snprintf(reason, reason_bytes, "%s", why ? why : "OpenSSL gives no reason");
+    end_tls(channel);
+    return outcome;
 }

@@ -91,7 +91,9 @@ extension StatusReport {
                         + "matriarch member remove \(member.name)")
             ]
         }
-        var found: [Finding] = []
+        var found = member.failedProofs.map { fault in
+            finding(.alarm, "readiness", "not ready: \(fault.reason)", fault.remedy)
+        }
         let isKeptBehind = member.reason?.hasPrefix(PostgresReport.keptBehind) == true
         let failing = member.checks.failing
         if let reason = member.reason {

@@ -32,6 +32,6 @@ extension CommandTable {
 
     /// The secrets that the command line sends along. They are no flags, since every user sees arguments.
     static let drawnArguments: [CommandID: [String]] = [
-        .secretRotate: ["key", "secret"], .passwordRotate: ["password"],
+        .secretRotate: ["key", "secret"], .passwordRotate: ["password"], .checks: ["round"],
     ]
 }

@@ -124,17 +124,29 @@ public enum CommandTable {
         CommandEntry(
             id: .status, aliases: [], summary: "Show the cluster and its members.",
             details: """
-                The primary, its lease and the synchronous standbys, then one line per member.
+                The primary, its lease and the synchronous standbys, then one line per member. With NODE only
+                that member, in full.
 
-                For --check the cluster is whole when every member is reachable, in state started, and does
-                its work: the primary accepts clients, a standby streams, a witness has a leader. Lag, a
-                pause, the number of voters and the vm check do not count: see `matriarch doctor`.
+                For --check the cluster is whole when every member is reachable, in state started, does its
+                work and is ready. Each member tries its readiness anew for that: see `matriarch checks`. Lag,
+                a pause, the number of voters and the vm check do not count: see `matriarch doctor`.
                 """,
+            operand: CommandOperand("NODE", required: false),
             flags: [
                 CommandFlag("watch", help: "show it again each second, until interrupted"),
                 CommandFlag("wide", help: "add each member's address, LSN and synchronous state"),
                 CommandFlag("check", help: "exit with 1 unless the cluster is writable and whole"),
             ],
+            isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
+        CommandEntry(
+            id: .checks, aliases: ["checks list"], summary: "List every check of every member.",
+            details: """
+                Each check with its result and its age: those of Postgres (pg), of the machine (vm) and of the
+                role, and what the member has tried to prove that it is ready. With NODE only that member.
+                Exits with 1 if a check fails.
+                """,
+            operand: CommandOperand("NODE", required: false),
+            flags: [CommandFlag("now", help: "have the members try their readiness again first")],
             isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
         CommandEntry(
             id: .explain, aliases: [],

@@ -23,6 +23,8 @@ public struct HTTPReport: Sendable {
     public var readyLagBytes: UInt64
     /// Still a standby, and on its way to become the primary: it belongs into neither pool.
     public var isTakingOver = false
+    /// A standby that is not ready, and that readers should leave to others.
+    public var yieldsReads = false
     public var copy = Copy.uncounted
     /// The node's own, from the settings.
     public var tags: [String] = []

@@ -15,7 +15,7 @@ struct HealthCheck {
 
     /// A standby that may be read from, within what the request asks for.
     var isReplica: Bool {
-        guard isRunning, report.role == .replica, !report.isTakingOver,
+        guard isRunning, report.role == .replica, !report.isTakingOver, !report.yieldsReads,
             !report.tags.contains("noloadbalance"), hasTags
         else { return false }
         if let wanted = request["replication_state"], wanted != report.replicationState { return false }
@@ -31,7 +31,7 @@ struct HealthCheck {
 
     var isReady: Bool {
         if isWritable { return true }
-        guard isRunning, report.role == .replica, isStreaming else { return false }
+        guard isRunning, report.role == .replica, isStreaming, !report.yieldsReads else { return false }
         let lag = request["mode"] == "write" ? report.receivedLagBytes : report.lagBytes
         return isWithin(request["lag"] ?? String(report.readyLagBytes), lag)
     }

@@ -110,6 +110,9 @@ extension Metric {
         ) {
             $0.serving ? 1 : 0
         },
+        ofMembers("matriarch_member_ready", "1 for each member that has proven that it is ready.") {
+            $0.notReady.isEmpty ? 1 : 0
+        },
         ofMembers("matriarch_member_lag_bytes", "Replication lag: WAL that the member has not replayed yet.")
         {
             $0.lagBytes.map(Double.init)

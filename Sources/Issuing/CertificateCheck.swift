@@ -33,6 +33,27 @@ public enum CertificateCheck {
         return isSound == 1 ? (Int(certificates), Int(lists)) : nil
     }
 
+    public enum Handshake: Equatable, Sendable {
+        case done
+        /// The server offers no TLS.
+        case declined
+        case silence
+        case failed(String)
+        case outOfDate(String)
+    }
+
+    /// Asks the Postgres behind a connected, blocking socket for TLS, and leaves before a login.
+    public static func handshake(on socket: Int32) -> Handshake {
+        var reason = [CChar](repeating: 0, count: 256)
+        switch certificate_shake_hands(socket, &reason, reason.count) {
+        case HANDSHAKE_DONE: return .done
+        case HANDSHAKE_DECLINED: return .declined
+        case HANDSHAKE_FAILED: return .failed(String(terminated: reason))
+        case HANDSHAKE_OUT_OF_DATE: return .outOfDate(String(terminated: reason))
+        default: return .silence
+        }
+    }
+
     /// Whether the Postgres behind a connected, blocking socket has loaded both files.
     public static func isServed(on socket: Int32, certificate: String, authorities: String) -> Bool {
         certificate_is_served(socket, certificate, authorities) == 1

@@ -154,6 +154,9 @@ public enum Files {
         public var free: UInt64
         /// What only root may still write.
         public var reserved: UInt64
+        /// Both are 0 on a file system without a limit on the number of files.
+        public var usedInodes: UInt64 = 0
+        public var freeInodes: UInt64 = 0
 
         public var used: UInt64 { total - min(total, free + reserved) }
 
@@ -170,8 +173,11 @@ public enum Files {
         try system("statvfs", path) { statvfs(path, &status) }
         let block = UInt64(status.f_frsize)
         let (free, available) = (UInt64(status.f_bfree) * block, UInt64(status.f_bavail) * block)
-        return Space(
+        var space = Space(
             total: UInt64(status.f_blocks) * block, free: available, reserved: free - min(free, available))
+        space.usedInodes = UInt64(status.f_files - min(status.f_files, status.f_ffree))
+        space.freeInodes = space.usedInodes == 0 ? 0 : UInt64(status.f_favail)
+        return space
     }
 
     /// The directory that holds `path`: "." when there is no slash.

@@ -76,6 +76,25 @@ public enum Sockets {
         }
     }
 
+    /// Begins to connect a socket whose reads and writes block, each for at most `seconds`. The first of them
+    /// says how the connection ended.
+    public static func connectBlocking(to address: SocketAddress, seconds: Int) throws(SystemError) -> Int32 {
+        let fd = try connect(to: address)
+        var limit = timeval(tv_sec: seconds, tv_usec: 0)
+        do throws(SystemError) {
+            try system("fcntl") { fcntl(fd, F_SETFL, 0) }
+            for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+                try system("setsockopt") {
+                    setsockopt(fd, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
+                }
+            }
+            return fd
+        } catch {
+            close(fd)
+            throw error
+        }
+    }
+
     /// Takes one waiting connection; nil when none waits (or the one that did has gone again).
     ///
     /// - Throws: on lack of descriptors or memory, which passes: the caller should wait a moment, not spin.

@@ -28,6 +28,7 @@ public struct Node: Sendable {
     var peers: PeerTable
     var health = Health()
     var space = DiskSpace()
+    var readiness = Readiness()
 
     // What is under way.
     var jobs = Jobs()
@@ -124,6 +125,7 @@ public struct Node: Sendable {
         effects = []
         handle(event)
         if now >= pulse.due { beat() }
+        judgeReadiness()
         decideUntilContent()
         concludeRestart()
         announce()
@@ -155,6 +157,7 @@ public struct Node: Sendable {
         case .healthReported(let report):
             health.reported(report)
             space.measured(report.disk, at: now)
+        case .readinessReported(let report): readiness.reported(report)
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text): orderProgressed(job, text)
         case .postgresNoted(let job, let text): orderNoted(job, text)
@@ -329,6 +332,7 @@ public struct Node: Sendable {
         postgres.died()
         fence.postgresIsGone()
         slots.postgresDied()
+        readiness.postgresDied(at: now)
         // A guard that died took its Postgres along. The new guard never saw it alive, but this leader did.
         guard wasSeenAlive || leadership?.primary.openedAt != nil else { return }
         leadership?.primary.died(at: now)
@@ -400,7 +404,9 @@ public struct Node: Sendable {
             postgres.started(at: now)
             if succeeded { jobs.postgresStarted() }
             if case .impossible(let reason) = outcome.result { noteStray(reason) }
-        case .configure(let configuration): postgres.configured(configuration, outcome)
+        case .configure(let configuration):
+            postgres.configured(configuration, outcome)
+            if succeeded { readiness.postgresConfigured(at: now) }
         case .checkpoint:
             leadership?.primary.checkpointEnded(succeeded: succeeded)
             switchover.checkpointEnded()

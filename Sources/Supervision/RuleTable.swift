@@ -36,7 +36,10 @@ extension Rule {
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
         changeCascades, mendSlots,
         enforceAddresses, noteAliases, endAliases, beginAliases,
-        noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive, primary,
+        noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive, leaveUnready,
+        primary,
+        // A standby that a restart makes ready is restarted.
+        restartUnready,
         // Failover: a standby freezes for a later leader.
         startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,
         // Failover: the leader chooses and promotes.

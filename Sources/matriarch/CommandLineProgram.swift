@@ -72,6 +72,7 @@ enum CommandLineProgram {
         let accounts = AccountCommand(conversation: conversation, configuration: configuration)
         return switch invocation.entry.id {
         case .status: StatusCommand(conversation).run()
+        case .checks: ChecksCommand(conversation).run()
         case .explain: ExplainCommand(conversation).run()
         case .failover, .regionMove: FailoverCommand(conversation).run()
         case .quorumForce: ForceCommand(conversation).run()

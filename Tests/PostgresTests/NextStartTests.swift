@@ -25,7 +25,7 @@ import Testing
                 func objection(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {
                     let before = try Files.readText("\(data)/\(file)")
                     try Files.replace("\(data)/\(file)", before + lines + "\n")
-                    let objection = NextStart.objection(at: a.postgres)
+                    let objection = try DryStart(TrialServer(a.postgres)).failure()
                     try Files.replace("\(data)/\(file)", before)
                     return objection ?? "none"
                 }
@@ -58,7 +58,8 @@ import Testing
                 #expect(try objection("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
                 var without = a.postgres
                 without.binDirectory = "/usr/lib/absent"
-                #expect(NextStart.objection(at: without)?.contains("/usr/lib/absent/postgres") == true)
+                let failure = try DryStart(TrialServer(without)).failure()
+                #expect(failure?.contains("/usr/lib/absent/postgres") == true)
 
                 #expect(try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() } == files)
                 #expect(try a.sql("select 1") == "1")

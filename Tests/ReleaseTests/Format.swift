@@ -39,6 +39,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "backup-progress", type: BackupProgress.self),
         Format(name: "restore-mark", type: RestoreMark.self),
         Format(name: "verify-news", type: VerifyNews.self),
+        Format(name: "member-check", type: MemberCheck.self),
         Format(name: "access-policy", type: AccessPolicy.self),
         Format(name: "restore-answer", type: RestoreHandler.Answer.self),
         Format(name: "upgrade-request", type: UpgradeHandler.Request.self),

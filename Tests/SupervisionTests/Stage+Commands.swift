@@ -15,6 +15,7 @@ extension Stage {
         case "postgres": try report(command)
         case "write": probe(command)
         case "health": try tellHealth(command)
+        case "proofs": feed(.readinessReported(Words(command).proofs(at: now)))
         case "done": try finish(command)
         case "progress": feed(.postgresProgress(orders.first?.job ?? 0, spaced(command.words[0])))
         case "disk": changeDisk(command)
@@ -348,6 +349,7 @@ extension Stage {
             position: try command["at"].map(words.position),
             lacksCheckpoint: command.has("no-checkpoint"), copiers: words.names("copiers"),
             slots: try words.slots(), slotLoader: command["loader"].map { MemberID($0) }, repeatAt: now)
+        word.restarter = command["restarter"].map { MemberID($0) }
         word.archive = try command["archived"].map { ArchiveNews(upTo: try words.position($0)) }
         let version = entry?.version ?? node?.hard.acceptedVersion ?? .none
         say(word, version: version, entry: entry, final: nil, isCommitted: !command.has("uncommitted"))

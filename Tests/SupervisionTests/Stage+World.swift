@@ -17,6 +17,7 @@ struct LeaderWord {
     var copiers: [MemberID]?
     var slots: SlotReport?
     var slotLoader: MemberID?
+    var restarter: MemberID?
     var archive: ArchiveNews?
     var repeatAt: Instant
 }
@@ -145,7 +146,7 @@ extension Stage {
         beacon.copiers = word.copiers
         beacon.archive = word.archive
         (beacon.slots, beacon.slotLoader) = (word.slots, word.slotLoader)
-        beacon.final = final
+        (beacon.final, beacon.restarter) = (final, word.restarter)
         return beacon
     }
 

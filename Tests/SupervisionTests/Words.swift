@@ -329,6 +329,18 @@ struct Words {
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil
         report.replayed = try command["replayed"].map(position)?.lsn
         report.diskPercent = try optional("full")
+        report.notReady =
+            command.has("not-ready") ? [ReadinessFault(.start, "no start", remedy: "edit")] : nil
+        return report
+    }
+
+    /// Each word names a check that fails until a restart; with `login` no client gets in.
+    func proofs(at now: Instant) -> ReadinessReport {
+        var report = ReadinessReport(takenAt: now)
+        report.faults = command.words.compactMap(ReadinessCheck.init).map {
+            ReadinessFault(
+                $0, "\($0) fails", remedy: "restart", barsClients: $0 == .login, restartMends: true)
+        }
         return report
     }
 }

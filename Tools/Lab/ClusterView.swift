@@ -20,10 +20,14 @@ public struct ClusterView: Decodable, Sendable {
         public var tags: [String]
         public var unprotectedSlots: [String]
         public var upstream: String?
+        /// Both are nil in the status of a release before 0.4.
+        public var ready: Bool?
+        public var notReady: [Fault]?
 
         enum CodingKeys: String, CodingKey {
             case name, state, role, region, voter, address, checks, timeline, lsn, reachable, reason
-            case tags, serving, upstream
+            case tags, serving, upstream, ready
+            case notReady = "not_ready"
             case lagBytes = "lag_bytes"
             case pendingRestart = "pending_restart"
             case unprotectedSlots = "unprotected_slots"
@@ -34,6 +38,12 @@ public struct ClusterView: Decodable, Sendable {
             state == "started" && reachable && serving
                 && ["primary", "replica", "witness"].contains(role)
         }
+    }
+
+    public struct Fault: Decodable, Sendable {
+        public var check: String
+        public var reason: String
+        public var remedy: String
     }
 
     public struct Checks: Decodable, Sendable {

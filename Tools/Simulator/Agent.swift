@@ -31,6 +31,7 @@ final class Agent {
     private var answeredAt: Instant?
     private var writtenAt: Instant?
     private var wasCalm = false
+    private var readiness = ReadinessModel()
     private static let roomForWAL: UInt64 = 10 << 30
 
     /// How long the guard's answer may take before the agent takes it for lost.
@@ -65,6 +66,7 @@ final class Agent {
         ask(.look)
         poll(after: .milliseconds(5))
         (connectionSilence, storageSilence, wasCalm) = (Silence(), Silence(), false)
+        readiness = ReadinessModel()
         watchHealth(after: .milliseconds(10))
         feed(.tick)
         world.forgetRollbacks()
@@ -165,6 +167,9 @@ final class Agent {
                 walFreeBytes: machine.isDiskFull ? 0 : Agent.roomForWAL)
             if !report.isCalm || !wasCalm { feed(.healthReported(report)) }
             wasCalm = report.isCalm
+            if world.options.provesReadiness, let found = readiness.look(node?.readinessPlan, at: machine) {
+                feed(.readinessReported(found))
+            }
             watchHealth(after: Agent.pollInterval)
         }
     }

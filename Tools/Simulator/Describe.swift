@@ -17,6 +17,7 @@ enum Describe {
         case .postgresReported: "postgres reports"
         case .writeProbed(let began): began == nil ? "a write failed" : "a write passed"
         case .healthReported(let report): health(report)
+        case .readinessReported(let report): "proofs fail: \(report.faults.map(\.check))"
         case .postgresFinished(let job, let outcome): "order \(job) \(result(outcome.result))"
         case .postgresProgress(let job, let text): "order \(job): \(text)"
         case .postgresNoted(let job, let text): "order \(job) notes: \(text)"

@@ -85,6 +85,7 @@ final class Faults {
         case .upgrade: upgrade()
         case .breakArchive: world.archive.failsUntil = world.now + spell() * 4
         case .putBack: putBack()
+        case .makeUnready: makeUnready()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }
     }

@@ -17,6 +17,7 @@ final class Machine {
     var doesStorageHang = false
     /// No room for WAL: a Postgres that writes any ends.
     var isDiskFull = false
+    var unreadiness: [Unreadiness] = []
     /// Set from a fault that no local clock can tell, or one that takes the guard and the agent together,
     /// until Postgres here has stopped being primary: the protocol's promise of a single writer excepts it.
     var isExcused = false
@@ -127,6 +128,7 @@ final class Machine {
         doesStorageHang = false
         isDiskFull = false
         postgres.hangs = false
+        unreadiness = []
     }
 
     /// The hypervisor stops the machine; `clockToo` also stops its boot clock.

@@ -38,19 +38,22 @@ public struct Options: Hashable, Sendable {
         case changeSecurity
         case breakArchive
         case upgrade
+        case makeUnready
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
             [
                 .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
-                .upgrade,
+                .upgrade, .makeUnready,
             ]
             .contains(self)
         }
     }
 
     public var members = 3
+    /// The agents run their readiness probes.
+    public var provesReadiness = false
     public var lease: Duration = .seconds(5)
     public var maximumLag: UInt64 = 16 << 20
     public var coldStartWait: Duration = .seconds(30)
@@ -163,6 +166,7 @@ extension Options {
         options.drawSecurity(seed: seed)
         options.drawArchive(seed: seed)
         options.drawUpgrades(seed: seed)
+        options.drawReadiness(seed: seed)
         return options
     }
 
@@ -200,6 +204,12 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x4152_4348_4956)
         archives = random.chance(0.3)
         if archives, faultInterval != nil { faults[.breakArchive] = Int.random(in: 2...12, using: &random) }
+    }
+
+    private mutating func drawReadiness(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5245_4144_59)
+        provesReadiness = faultInterval != nil && random.chance(0.3)
+        if provesReadiness { faults[.makeUnready] = Int.random(in: 4...16, using: &random) }
     }
 
     /// The archive's model knows one history only.

@@ -129,6 +129,7 @@ final class PostgresModel {
             Duration.milliseconds(20)
             + (wasClean ? .zero : world.random.duration(upTo: world.options.recoveryTime))
         hangs = false
+        machine.unreadiness.removeAll { $0 == .replacedPrograms || $0 == .lostSharedMemory }
         world.schedule.add(after: recovery, for: postmaster) { [self] in
             onceStorageWorks { [self] in
                 machine.isDiskFull || directory?.isDamaged == true ? kill() : recovered()

@@ -61,6 +61,14 @@ groups:
           summary: "{{ $labels.member }} neither takes writes nor streams"
           description: "`matriarch status` says what it does; `matriarch member remove` if it never comes back."
 
+      - alert: MatriarchMemberNotReady
+        expr: max by (cluster, member) (matriarch_member_ready) == 0 and max by (cluster, member) (matriarch_member_serving) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} refuses new clients, or would fail in a failover"
+          description: "`matriarch checks` has Postgres' error and the remedy."
+
       - alert: MatriarchStandbyFarBehind
         expr: max by (cluster, member) (matriarch_member_lag_bytes) > 64 * 1024 * 1024
         for: 10m

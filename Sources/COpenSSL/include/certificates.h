@@ -30,3 +30,15 @@ int certificate_count(peer_tls_text text, int *certificates, int *lists);
 // Shakes hands with the Postgres behind a connected, blocking socket. 1 when it presents the first
 // certificate of the file `certificate`, and asks for one of exactly the authorities in the other file.
 int certificate_is_served(int socket, const char *certificate, const char *authorities);
+
+enum certificate_handshake {
+    HANDSHAKE_SILENCE,
+    HANDSHAKE_DECLINED,
+    HANDSHAKE_FAILED,
+    HANDSHAKE_OUT_OF_DATE,
+    HANDSHAKE_DONE,
+};
+
+// Shakes hands with the Postgres behind a connected, blocking socket, and looks at the dates of what it presents.
+// Writes `reason` for HANDSHAKE_FAILED and HANDSHAKE_OUT_OF_DATE.
+enum certificate_handshake certificate_shake_hands(int socket, char *reason, size_t reason_bytes);

@@ -9,7 +9,12 @@ extension Upstream {
     func parameters(from instance: PostgresInstance) -> [String: String] {
         // Without the files the connection fails, and its error names them.
         do { try ClientTLS(instance).install(for: self) } catch { Log.warning(error.description) }
-        return [
+        return installedParameters(from: instance)
+    }
+
+    /// The same parameters, with the files as they are.
+    func installedParameters(from instance: PostgresInstance) -> [String: String] {
+        [
             "host": address, "port": String(port), "user": role, "password": password,
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",

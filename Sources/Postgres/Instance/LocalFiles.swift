@@ -172,13 +172,16 @@ extension Files {
         var inode: UInt
         var seconds: Int
         var nanoseconds: Int
+        /// The inode's last change, which a new owner or mode is too.
+        var changed: Int
     }
 
     static func stamp(_ path: String) -> Stamp? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         return Stamp(
-            inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec)
+            inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec,
+            changed: status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec)
     }
 }
 

@@ -11,20 +11,10 @@ struct SourcePassword {
     /// For one login. It is short, because a failover may wait for the same lane.
     private static let timeout = Duration.seconds(2)
 
-    /// Tries the newest password first, and the next one only when a password is refused.
     func accepted(by source: Upstream) throws(PostgresError) -> String {
-        var password = source.password
-        for former in source.formerPasswords {
-            do {
-                try logIn(to: source, with: password)
-                return password
-            } catch {
-                guard error.state == SQLState("28P01") else { throw error }
-            }
-            password = former
+        try source.firstAcceptedPassword { password throws(PostgresError) in
+            try logIn(to: source, with: password)
         }
-        try logIn(to: source, with: password)
-        return password
     }
 
     private func logIn(to source: Upstream, with password: String) throws(PostgresError) {
@@ -60,5 +50,25 @@ struct SourcePassword {
         var source = source
         source.password = password
         return source
+    }
+}
+
+extension Upstream {
+    /// Tries the newest password first, and the next one only when a password is refused.
+    func firstAcceptedPassword(by logIn: (String) throws(PostgresError) -> Void) throws(PostgresError)
+        -> String
+    {
+        var tried = password
+        for former in formerPasswords {
+            do {
+                try logIn(tried)
+                return tried
+            } catch {
+                guard error.state == SQLState("28P01") else { throw error }
+            }
+            tried = former
+        }
+        try logIn(tried)
+        return tried
     }
 }

@@ -61,8 +61,13 @@ final class ProbeThread<Finding: Sendable>: Sendable {
             defer { state.isWanted = isWanted }
             return isWanted != state.isWanted
         }
+        if isNew { wake() }
+    }
+
+    /// Ends the wait for the next probe. From any thread.
+    func wake() {
         // If the queue is full, a wake-up is pending already.
-        if isNew { _ = bell.push(true) }
+        _ = bell.push(true)
     }
 
     /// What the newest probe that ended found, and whether one should end by and by. From any thread.

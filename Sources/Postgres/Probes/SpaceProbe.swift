@@ -36,12 +36,19 @@ public final class SpaceProbe: Sendable {
     }
 
     private static func disks(of instance: PostgresInstance) -> [DiskUse] {
-        let paths =
-            [instance.dataDirectory, instance.data("pg_wal")]
-            + Tablespace.linked(from: instance.dataDirectory).map(\.path)
         // A directory is missing while a clone or a rewind replaces it.
-        return paths.compactMap { path in
-            (try? Files.space(at: path)).map { DiskUse(path: path, usedBytes: $0.used, freeBytes: $0.free) }
+        instance.dataPaths.compactMap { path in
+            guard let space = try? Files.space(at: path) else { return nil }
+            var disk = DiskUse(path: path, usedBytes: space.used, freeBytes: space.free)
+            (disk.usedInodes, disk.freeInodes) = (space.usedInodes, space.freeInodes)
+            return disk
         }
+    }
+}
+
+extension PostgresInstance {
+    /// The directories of the data, the WAL and the tablespaces.
+    var dataPaths: [String] {
+        [dataDirectory, data("pg_wal")] + Tablespace.linked(from: dataDirectory).map(\.path)
     }
 }

@@ -26,6 +26,9 @@ enum Action: Hashable, Sendable {
     case beginSwitchover(MemberID)
     /// Propose a switchover that this member wants without an operator's command.
     indirect case offerSwitchover(ClusterDocument, String)
+    /// Restart a standby, or leave the primary role, to end a fault of readiness.
+    case restartToMend
+    case switchOverToMend(MemberID)
     /// Step down without releasing the term, so that the lease runs out.
     case abdicate(String)
     case closeClients
@@ -61,6 +64,8 @@ extension Node {
         case .pull(let member, let position): return beginPull(from: member, position)
         case .beginSwitchover(let target): switchover.begin(to: target, at: now)
         case .offerSwitchover(let document, let text): return offerSwitchover(document, text)
+        case .restartToMend: restartToMend()
+        case .switchOverToMend(let heir): return switchOverToMend(to: heir)
         case .closeClients: closeClients()
         case .markSwitchoverStopped: switchover.postgresStopped()
         case .abandonSwitchover(let reason): abandonSwitchover(because: reason)

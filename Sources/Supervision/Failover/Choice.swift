@@ -97,21 +97,24 @@ extension Node {
         return best
     }
 
-    /// The freshest member that may lead. If that member has much WAL to replay, it yields to one that can
-    /// write soon and lacks no more WAL than can be fetched quickly.
+    /// The freshest member that may lead. If that member is not ready or has much WAL to replay, it yields to
+    /// one of higher merit that lacks no more WAL than can be fetched quickly.
     private func successor(
         among able: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> (member: MemberID, position: Position)? {
-        guard let first = freshest(able, document), !isPaused, hasMuchToReplay(first.member),
+        guard let first = freshest(able, document), !isPaused, merit(of: first.member) < .best,
             !document.isUnopenedTip(first.position, of: first.member)
         else { return freshest(able, document) }
         let canFetch = isPulling || !promotion.pulled.contains(first.member)
-        let ready = able.filter { member, position in
-            if hasMuchToReplay(member) || wasAskedInVain(member) { return false }
+        // The target of a switchover was chosen with its readiness known.
+        if document.switchover?.target == first.member, !hasMuchToReplay(first.member) { return first }
+        let better = able.filter { member, position in
+            if merit(of: member) <= merit(of: first.member) || wasAskedInVain(member) { return false }
             let lack = position.lsn.behind(first.position.lsn)
             return position == first.position || (canFetch && lack <= document.maximumLagOnFailover)
         }
-        return freshest(ready, document) ?? first
+        let highest = better.map { merit(of: $0.0) }.max()
+        return freshest(better.filter { merit(of: $0.0) == highest }, document) ?? first
     }
 
     /// Whether the member was recently given the term and did not take over. A mere preference for that

@@ -2,7 +2,23 @@ import Consensus
 
 // Whether this member may lead or be promoted, and how soon it stands for election.
 
+/// How well and how soon a member would serve as primary. It counts for more than WAL that can be fetched.
+struct Merit: Comparable {
+    let grade: Readiness.Grade
+    let writesSoon: Bool
+
+    static let best = Merit(grade: .ready, writesSoon: true)
+
+    static func < (left: Merit, right: Merit) -> Bool {
+        left.grade == right.grade ? !left.writesSoon && right.writesSoon : left.grade < right.grade
+    }
+}
+
 extension Node {
+    func merit(of member: MemberID) -> Merit {
+        Merit(grade: grade(of: member), writesSoon: !hasMuchToReplay(member))
+    }
+
     /// Whether promoting the member would block writes for long, because it must first replay its WAL.
     func hasMuchToReplay(_ member: MemberID) -> Bool {
         guard let document, let report = member == me ? ownReport() : report(of: member)?.report else {
@@ -71,7 +87,8 @@ extension Node {
             ? "it has just started and waits for any lease that it granted before to expire" : nil
     }
 
-    /// How many voters are known to be fresher. Voters at the same position are ordered by priority and name.
+    /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by
+    /// priority and name.
     var electionRank: Int {
         guard let document, document.systemIdentifier != nil else {
             return document?.voters.all.firstIndex(of: me) ?? 0
@@ -85,6 +102,8 @@ extension Node {
                 heard.report.unfit == nil, heard.member != document.primary?.member,
                 let theirs = heard.report.position
             else { return false }
+            let grade = Readiness.Grade(heard.report.notReady)
+            if grade != readiness.grade { return grade > readiness.grade }
             if theirs == mine { return document.isBefore(heard.member, me) }
             return document.isFresher(theirs, than: mine)
         }

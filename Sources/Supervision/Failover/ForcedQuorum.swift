@@ -69,7 +69,10 @@ extension Node {
     }
 
     private var refusalBesideLeader: String? {
-        guard !raft.isForsaken, let leader = raft.leader else { return nil }
+        // A leader that has missed several heartbeats may be gone.
+        guard let leader = heardLeader, isLeader || now - raft.lastHeard < raft.timings.lease / 2 else {
+            return nil
+        }
         return
             "\(leader) leads, so a majority is reachable. If no member is promoted, `matriarch status` says "
             + "why, and `matriarch failover --force` promotes one anyway"

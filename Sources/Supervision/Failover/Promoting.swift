@@ -73,7 +73,8 @@ extension Rule {
         action: { node in
             guard case .promote(let member) = node.chooseFreshest().verdict else { return .wait(nil) }
             let merit = node.hasMuchToReplay(node.me) ? "can write sooner" : "has more WAL"
-            return .release(to: member, "\(member) \(merit)")
+            let isReadier = node.grade(of: member) > node.readiness.grade
+            return .release(to: member, isReadier ? "\(node.me) is not ready" : "\(member) \(merit)")
         })
 
     static let reserveTimeline = Rule(

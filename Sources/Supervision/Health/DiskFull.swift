@@ -23,7 +23,7 @@ extension HealthReport {
 
     public var isSpaceScarce: Bool { has(fewerThan: Self.scarceSegments) }
 
-    public var isSpaceGone: Bool { has(fewerThan: Self.leastSegments) }
+    public var isSpaceGone: Bool { has(fewerThan: Self.leastSegments) || disk?.lacksInodes == true }
 
     private func has(fewerThan segments: UInt64) -> Bool {
         walFreeBytes.map { $0 / max(walSegmentBytes, 1) < segments } ?? false
@@ -85,6 +85,10 @@ extension Node {
 
     /// The free and the required space for WAL, as the reason why Postgres is not started.
     var walSpace: String {
+        if let disk = health.report?.disk, disk.lacksInodes {
+            return
+                "the disk of \(disk.path) has no free inodes; Postgres is not started until files are removed"
+        }
         let free = (health.report?.walFreeBytes ?? 0) >> 20
         let least = ((health.report?.walSegmentBytes ?? 0) * HealthReport.leastSegments) >> 20
         return "\(free) MB are free on its WAL disk; Postgres is not started below \(least) MB"
@@ -107,11 +111,15 @@ extension Node {
     var unwrittenTarget: MemberID? {
         guard let since = store.writeFailure?.since, now - since >= Node.unwrittenTimeout,
             switchover.offeredAt.map({ now - $0 >= Node.unwrittenRetry }) ?? true,
-            isOpen, !switchover.isRunning, raft.canPropose, document?.switchover == nil,
-            document?.loan == nil,
-            !isPaused, !isStopping, othersAreMajority
+            mayOfferSwitchover, othersAreMajority
         else { return nil }
         return candidates.first
+    }
+
+    /// Whether this primary may begin a switchover without an operator's command.
+    var mayOfferSwitchover: Bool {
+        isOpen && !switchover.isRunning && raft.canPropose && document?.switchover == nil
+            && document?.loan == nil && !isPaused && !isStopping
     }
 
     mutating func watchWALSpace(_ report: HealthReport) {

@@ -104,6 +104,11 @@ extension Node {
         guard let survey = space.survey, let disk = health.report?.disk, let limit = view.diskLimit else {
             return nil
         }
+        if disk.isShortOfInodes {
+            return
+                "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, \(disk.freeInodes) are "
+                + "free: remove files there (`du --inodes` finds them)"
+        }
         var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes >> 20) MB are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {
             text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(Node.roughly(seconds))"

@@ -7,13 +7,28 @@ public struct DiskUse: Hashable, Codable, Sendable {
     public var usedBytes: UInt64
     /// Without the blocks that are reserved for root.
     public var freeBytes: UInt64
+    /// Both are 0 on a file system without a limit on the number of files.
+    public var usedInodes: UInt64 = 0
+    public var freeInodes: UInt64 = 0
+
+    /// With fewer free inodes Postgres can't write a checkpoint.
+    private static let leastInodes: UInt64 = 8
 
     public init(path: String, usedBytes: UInt64, freeBytes: UInt64) {
         (self.path, self.usedBytes, self.freeBytes) = (path, usedBytes, freeBytes)
     }
 
-    /// As `df` shows it: rounded up.
-    public var percent: Int { Int((Double(usedBytes) * 100 / Double(max(usableBytes, 1))).rounded(.up)) }
+    /// As `df` or `df -i` shows it, whichever is more: rounded up.
+    public var percent: Int { max(Self.percent(usedBytes, freeBytes), Self.percent(usedInodes, freeInodes)) }
+
+    /// The inodes are nearer to their end than the bytes.
+    public var isShortOfInodes: Bool { percent > Self.percent(usedBytes, freeBytes) }
+
+    var lacksInodes: Bool { usedInodes > 0 && freeInodes < Self.leastInodes }
+
+    private static func percent(_ used: UInt64, _ free: UInt64) -> Int {
+        Int((Double(used) * 100 / max(Double(used) + Double(free), 1)).rounded(.up))
+    }
 
     fileprivate var usableBytes: UInt64 { usedBytes + freeBytes }
 }

@@ -10,7 +10,7 @@ extension Node {
         else {
             return nil
         }
-        return min(deadline, passed + WriteProof.validity)
+        return clientBar == nil ? min(deadline, passed + WriteProof.validity) : nil
     }
 
     /// Whether this primary takes clients, so that a probe should check that they can write.
@@ -36,6 +36,7 @@ extension Node {
     /// Why the open primary here is not writable; nil when it is.
     var writesStandStill: String? {
         guard isOpen, !isWritable else { return nil }
+        if let clientBar { return clientBar.reason }
         if health.writes.hasFailed {
             return "the agent's test write to Postgres failed; the server log says why"
         }
@@ -54,7 +55,9 @@ extension Node {
             guard health.writes.isAlarmed else { return }
             health.writes.alarmCleared()
             record(.writesAgain, .notice, "writes commit again on \(me)")
-        } else if !health.writes.isAlarmed, now - (health.writes.passed ?? opened) > WriteProof.validity {
+        } else if !health.writes.isAlarmed, clientBar == nil,
+            now - (health.writes.passed ?? opened) > WriteProof.validity
+        {
             health.writes.alarmRaised()
             record(.writesStuck, .alarm, writesStandStill ?? "commits are blocked")
         }

@@ -42,7 +42,7 @@ public struct HealthReport: Hashable, Codable, Sendable {
     /// Whether the report holds nothing urgent, so that the watcher need not deliver it at once.
     public var isCalm: Bool {
         connectionSilence < HealthReport.calmSilence && storageSilence < HealthReport.calmSilence
-            && storageError == nil && advice == nil && damage == nil && !isSpaceScarce
+            && storageError == nil && advice == nil && damage == nil && !isSpaceScarce && !isSpaceGone
     }
 
     /// Longer than the time between two probes of one kind, and the least `hang_timeout`.

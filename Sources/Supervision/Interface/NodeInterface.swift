@@ -19,6 +19,7 @@ public enum NodeEvent: Sendable {
     case writeProbed(Instant?)
     /// Sent now and then, and each second while something is wrong.
     case healthReported(HealthReport)
+    indirect case readinessReported(ReadinessReport)
     case postgresFinished(JobID, PostgresOutcome)
     /// The progress of a running order, for display (`12 of 40 MB copied`).
     case postgresProgress(JobID, String)

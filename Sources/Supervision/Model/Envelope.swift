@@ -153,6 +153,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var slots: SlotReport?
     /// The member that may restart its Postgres to load slot copies.
     public var slotLoader: MemberID?
+    /// The standby that may restart its Postgres to become ready.
+    public var restarter: MemberID?
     /// Nil while the primary does not archive WAL, and from an agent of release 0.2.
     public var archive: ArchiveNews?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
@@ -174,6 +176,7 @@ public struct Beacon: Hashable, Codable, Sendable {
         case copiers = "copiers"
         case slots = "slots"
         case slotLoader = "slotLoader"
+        case restarter = "restarter"
         case archive = "archive"
         case final = "final"
         case system = "system"
@@ -189,140 +192,6 @@ public struct Beacon: Hashable, Codable, Sendable {
         opened = false
         writable = false
     }
-}
-
-/// A member's report of its own state.
-public struct MemberReport: Hashable, Codable, Sendable {
-    public var dataState: DataState
-    public var state: MemberState
-    public var role: MemberRole
-    public var position: Position?
-    public var replayed: LSN?
-    public var streaming: Bool
-    public var frozenTerm: Term
-    public var systemIdentifier: UInt64?
-    public var version: String?
-    public var agentVersion: String
-    /// The member does what its role is for: takes writes, streams, or votes.
-    public var serving: Bool
-    /// Which of `Checks.Name` do not pass; nil when all do.
-    public var failingChecks: [String]?
-    /// The replay lag, as the primary measures it. The leader fills this in.
-    public var lagSeconds: Double?
-    /// Why this member could not lead now; nil when it could.
-    public var unfit: String?
-    /// Why this member could not lead in a quorum mode, whatever the current mode; nil when it could.
-    public var unfitForQuorum: String?
-    /// What blocks this member, for operators; nil when nothing does.
-    public var reason: String?
-    /// The rule that decided last; nil from an agent that does not say.
-    public var rule: String?
-    /// A clone is running.
-    public var copying: Bool?
-    /// The member asks for a turn to clone: its data is good, but the primary has removed the WAL it needs.
-    public var asksToCopy: Bool?
-    /// Settings that come into force with a restart only; nil when none wait for one.
-    public var pendingRestart: [String]?
-    /// Free bytes on the file system of the WAL; nil when unknown.
-    public var walFreeBytes: UInt64?
-    /// `DiskUse.percent` of the member's fullest disk; nil when unknown.
-    public var diskPercent: Int?
-    /// Logical slots of the primary that would be lost if this member led now; nil when none would.
-    public var unprotectedSlots: [String]?
-    /// The revision of the primary's slot list that this member has, or 0; nil from an agent of release 0.2.
-    public var heardSlots: UInt64?
-    /// The member wants to restart its Postgres to load slot copies.
-    public var asksToLoadSlots: Bool?
-    /// WAL replay is paused, on request or because settings are too low.
-    public var isReplayHeld: Bool?
-    /// The primary region that is set on this machine, where the cluster has another.
-    public var wantedRegion: String?
-    /// The member's fault when it was last primary; nil unless a successor may inherit that fault.
-    public var primaryFault: PrimaryFault?
-    /// The revision of `Security` that is in force there, or 0; nil from an agent of release 0.2.
-    public var securityRevision: Int?
-    /// See `PostgresReport.showsOwnCertificate`.
-    public var showsOwnCertificate: Bool?
-    /// How far the archive is complete, by the last word of a primary.
-    public var archivedUpTo: Position?
-    /// Nil unless a major upgrade is undecided.
-    public var upgrade: UpgradeProgress?
-
-    private enum CodingKeys: String, CodingKey {
-        case dataState = "dataState"
-        case state = "state"
-        case role = "role"
-        case position = "position"
-        case replayed = "replayed"
-        case streaming = "streaming"
-        case frozenTerm = "frozenTerm"
-        case systemIdentifier = "systemIdentifier"
-        case version = "version"
-        case agentVersion = "agentVersion"
-        case serving = "serving"
-        case failingChecks = "failingChecks"
-        case lagSeconds = "lagSeconds"
-        case unfit = "unfit"
-        case unfitForQuorum = "unfitForQuorum"
-        case reason = "reason"
-        case rule = "rule"
-        case copying = "copying"
-        case asksToCopy = "asksToCopy"
-        case pendingRestart = "pendingRestart"
-        case walFreeBytes = "walFreeBytes"
-        case diskPercent = "diskPercent"
-        case unprotectedSlots = "unprotectedSlots"
-        case heardSlots = "heardSlots"
-        case asksToLoadSlots = "asksToLoadSlots"
-        case isReplayHeld = "isReplayHeld"
-        case wantedRegion = "wantedRegion"
-        case primaryFault = "primaryFault"
-        case securityRevision = "securityRevision"
-        case showsOwnCertificate = "showsOwnCertificate"
-        case archivedUpTo = "archivedUpTo"
-        case upgrade = "upgrade"
-    }
-
-    /// Drops the positions unless they belong to this system identifier. Nil keeps them.
-    mutating func keepPositions(of system: UInt64?) {
-        guard let system, system != systemIdentifier else { return }
-        (position, replayed, archivedUpTo, streaming) = (nil, nil, nil, false)
-    }
-
-    /// Bytes of WAL that the member has received and must replay before it can take writes.
-    var unreplayed: UInt64 { position.flatMap { replayed?.behind($0.lsn) } ?? 0 }
-
-    public init(
-        dataState: DataState, state: MemberState, role: MemberRole, streaming: Bool, frozenTerm: Term,
-        agentVersion: String
-    ) {
-        self.dataState = dataState
-        self.state = state
-        self.role = role
-        self.streaming = streaming
-        self.frozenTerm = frozenTerm
-        self.agentVersion = agentVersion
-        serving = false
-    }
-}
-
-public enum MemberState: String, Hashable, Codable, CaseIterable, Sendable {
-    case starting = "starting"
-    case cloning = "cloning"
-    case rewinding = "rewinding"
-    case joining = "joining"
-    case started = "started"
-    case fenced = "fenced"
-    case stopped = "stopped"
-    case failed = "failed"
-    case unreachable = "unreachable"
-}
-
-public enum MemberRole: String, Hashable, Codable, Sendable {
-    case primary = "primary"
-    case replica = "replica"
-    case witness = "witness"
-    case none = "none"
 }
 
 /// What the leader knows of one member, passed on to all.

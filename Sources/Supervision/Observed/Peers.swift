@@ -15,6 +15,10 @@ extension Node {
         return beacon.beacon
     }
 
+    /// The leader, unless it has been silent for a lease. Raft forgets a leader only for an election, which a
+    /// member without a vote never begins.
+    var heardLeader: MemberID? { isLeader || now - raft.lastHeard < raft.timings.lease ? raft.leader : nil }
+
     func report(of member: MemberID) -> HeardReport? {
         peers.report(of: member)
     }

@@ -15,6 +15,8 @@ struct Announcer: Sendable {
         var upgrade: UpgradeProgress?
         /// Only while the primary stops for an upgrade.
         var position: Position?
+        var notReady: [ReadinessFault]
+        var isProven: Bool
     }
 
     /// Conditions for which one event says that they began, and for some another that they ended.

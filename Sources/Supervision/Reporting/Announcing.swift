@@ -7,6 +7,7 @@ extension Node {
         noteFollowing()
         watchWrites()
         watchHealth()
+        watchReadiness()
         tellOfDiskSpace()
         watchStream()
         alarmOnUnusableData()
@@ -27,7 +28,8 @@ extension Node {
             state: memberState, role: memberRole, streaming: isStreaming, dataState: store.data.state,
             unfit: unfitToTakeOver, leader: leader,
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
-            position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil)
+            position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
+            notReady: readiness.verdict, isProven: readiness.isProven(at: now))
         guard announcer.changed(news: news) else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.report = ownReport()
@@ -43,7 +45,7 @@ extension Node {
             beacon.checkpointTimeline = postgres.report?.checkpointTimeline
             beacon.copiers = shareCloneTurns()
             beacon.slots = slotsToTell
-            beacon.slotLoader = slotLoader
+            (beacon.slotLoader, beacon.restarter) = (slotLoader, restarter)
             beacon.archive = archiving.news
         }
         (beacon.opened, beacon.system) = (isOpen, systemToTell)

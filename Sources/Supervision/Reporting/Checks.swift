@@ -149,7 +149,7 @@ extension Node {
     /// The member does what its role is for: takes writes, streams, or votes.
     var isServing: Bool {
         switch memberRole {
-        case .witness: raft.leader != nil
+        case .witness: heardLeader != nil
         case .primary: isOpen
         case .replica: isStreaming
         case .none: false

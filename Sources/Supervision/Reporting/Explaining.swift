@@ -59,6 +59,7 @@ extension Node {
             line.reasons = [isPrimary ? "it leads" : merits(of: member, report)]
         }
         guard member.id == me || isReachable(member.id), let report else { return line }
+        line.reasons += (report.notReady ?? []).map { "it is not ready: \($0.reason); \($0.remedy)" }
         line.rule = report.rule
         line.ruleWhy = Rule.all.first { $0.name == report.rule }?.why
         line.waitsFor = report.reason
@@ -86,6 +87,9 @@ extension Node {
             return [.init(reason: seekingReason, remedy: "on each node: `matriarch doctor`")]
         }
         if let primary = status.primary {
+            if let bar = readinessFault(of: MemberID(primary)), bar.barsClients == true {
+                return [.init(reason: "\(primary) lets no client in: \(bar.reason)", remedy: bar.remedy)]
+            }
             let isMe = primary == me.name
             let told = isMe ? status.reason : report(of: MemberID(primary))?.report.reason
             return [
@@ -96,7 +100,7 @@ extension Node {
         }
         if let silence = missingMajority(document) { return [silence] }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
-        guard let leader = raft.leader else { return [election] + failedMembers(status) }
+        guard let leader = heardLeader else { return [election] + failedMembers(status) }
         return [opening(under: leader, document)] + failedMembers(status)
     }
 
@@ -135,7 +139,7 @@ extension Node {
     }
 
     private func missingMajority(_ document: ClusterDocument) -> Explanation.Blockage? {
-        guard raft.leader == nil || raft.leader == me, !document.voters.isMajority(isReachable) else {
+        guard heardLeader == nil || isLeader, !document.voters.isMajority(isReachable) else {
             return nil
         }
         let silent = document.voters.all.filter { !isReachable($0) }
@@ -192,8 +196,9 @@ extension Node {
             loss.successors = successors.map(\.name)
             let others = Array(successors.dropFirst())
             let instead = others.isEmpty ? "" : " (\(Node.either(others)), if it has more WAL by then)"
+            let fault = readinessFault(of: successors[0]).map { ", although it is not ready (\($0.reason))" }
             loss.text =
-                "\(successors[0]) takes over\(instead), \(document.durability.priceOfFailover); after that "
+                "\(successors[0]) takes over\(instead)\(fault ?? ""), \(document.durability.priceOfFailover); after that "
                 + then
         case .stops(let reason):
             loss.outcome = .writesStop

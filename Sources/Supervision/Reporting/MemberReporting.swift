@@ -49,6 +49,7 @@ extension Node {
             report.wantedRegion = wanted
         }
         tellSlots(&report)
+        tellReadiness(&report)
         report.securityRevision = securityRevision
         report.showsOwnCertificate = postgres.report?.showsOwnCertificate
         report.archivedUpTo = archiving.upTo

@@ -33,10 +33,12 @@ extension Node {
         }
         let (successors, obstacle) = successors(isLeft)
         guard let first = successors.first else { return .stops(obstacle ?? "no member may lead") }
-        if syncMembers(beside: first, isLeft) < document.leastAcknowledgements {
-            return .stops(Node.strictness)
+        if let bar = readinessFault(of: first), bar.barsClients == true {
+            return .stops("\(first) would be promoted, but lets no client in: \(bar.reason)")
         }
-        return .takeover(successors)
+        let followers = syncMembers(beside: first) { isLeft($0) && canStream($0, from: first) }
+        if followers < document.leastAcknowledgements { return .stops(Node.strictness) }
+        return .takeover(successors.filter { grade(of: $0) >= grade(of: first) })
     }
 
     private static let strictness =

@@ -11,7 +11,7 @@ extension Node {
     private func plainStatus(at now: Instant) -> StatusReport {
         var report = StatusReport(cluster: settings.clusterName, node: me.name)
         report.term = raft.term
-        report.leader = raft.leader?.name
+        report.leader = heardLeader?.name
         report.rule = decision.rule
         report.reason = graveError ?? forsakenReason ?? decision.reason ?? openingObstacle
         guard let document else { return report }
@@ -65,6 +65,12 @@ extension Node {
         return StatusReport.Checks(total: all.count, failing: report.map { $0.failingChecks ?? [] } ?? all)
     }
 
+    private func readinessFaults(of member: MemberID, _ report: MemberReport?) -> [ReadinessFault] {
+        let remedy = "on \(member): systemctl status matriarchd"
+        return report?.readinessFaults(of: member)
+            ?? [ReadinessFault(.agent, "\(member) is unreachable", remedy: remedy)]
+    }
+
     /// The member that takes writes, by this node's own state or by the leader's fresh beacon.
     public var openPrimary: MemberID? {
         if isOpen { return me }
@@ -92,6 +98,7 @@ extension Node {
         }
         line.postgresPort = member.postgresPort
         line.serving = reachable && heard?.report.serving == true
+        line.notReady = readinessFaults(of: member.id, reachable ? heard?.report : nil)
         // Two members are never shown as primary: the primary of the newest term wins.
         if line.role == .primary, primary != nil, primary != member.id.name { line.role = .none }
         guard let heard else { return line }

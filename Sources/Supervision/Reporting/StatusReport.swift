@@ -68,6 +68,14 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var diskPercent: Int?
         /// Logical slots of the primary that would be lost if this member took over now.
         public var unprotectedSlots: [String] = []
+        /// Why the member is not ready (protocol: Readiness); empty when it is.
+        public var notReady: [ReadinessFault] {
+            get { faults ?? [] }
+            set { (faults, isReady) = (newValue, newValue.isEmpty) }
+        }
+        /// Nil in the status of an agent before release 0.4.
+        private var faults: [ReadinessFault]? = []
+        private var isReady: Bool? = true
 
         enum CodingKeys: String, CodingKey {
             case postgresPort = "postgres_port"
@@ -83,6 +91,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
             case walFreeBytes = "wal_free_bytes"
             case diskPercent = "disk_used_percent"
             case unprotectedSlots = "unprotected_slots"
+            case isReady = "ready"
+            case faults = "not_ready"
             case wantedRegion = "wanted_region"
         }
 
@@ -229,6 +239,8 @@ extension StatusReport.Line {
         try keys.encode(walFreeBytes, forKey: .walFreeBytes)
         try keys.encode(diskPercent, forKey: .diskPercent)
         try keys.encode(unprotectedSlots, forKey: .unprotectedSlots)
+        try keys.encode(isReady, forKey: .isReady)
+        try keys.encode(faults, forKey: .faults)
         try keys.encode(upstream, forKey: .upstream)
         try keys.encode(wantedRegion, forKey: .wantedRegion)
     }

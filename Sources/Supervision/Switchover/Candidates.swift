@@ -34,10 +34,10 @@ extension Node {
             guard why == nil else { continue }
             able.append((member.id, report(of: member.id)?.report.position?.lsn ?? .zero))
         }
-        // A switchover loses nothing with any of these. Members that can take over at once come first, then
-        // those with the higher priority.
-        func order(_ line: (id: MemberID, lsn: LSN)) -> (Int, Int, LSN) {
-            (hasMuchToReplay(line.id) ? 0 : 1, document.member(line.id)?.priority ?? 1, line.lsn)
+        // A switchover loses nothing with any of these. Those with the higher merit come first, then those
+        // with the higher priority.
+        func order(_ line: (id: MemberID, lsn: LSN)) -> (Merit, Int, LSN) {
+            (merit(of: line.id), document.member(line.id)?.priority ?? 1, line.lsn)
         }
         able.sort { left, right in
             order(left) == order(right) ? left.id < right.id : order(left) > order(right)

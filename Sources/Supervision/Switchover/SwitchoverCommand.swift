@@ -55,6 +55,7 @@ extension Node {
         }
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
+        if let refusal = readinessRefusal(of: target) { return refusal }
         if dryRun { return CommandAnswer(verdict: .accepted, lines: steps, target: target) }
         var next = document
         next.switchover = SwitchoverIntent(target: target, from: me, term: raft.term, reason: reason)

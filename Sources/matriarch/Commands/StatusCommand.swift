@@ -3,7 +3,7 @@ import FoundationEssentials
 import Platform
 import Supervision
 
-/// `matriarch status [--watch] [--wide] [--check]`.
+/// `matriarch status [NODE] [--watch] [--wide] [--check]`.
 struct StatusCommand {
     private static let interval: Int64 = 1_000_000_000
     /// `--watch` reports an agent that has been silent for this long, in nanoseconds.
@@ -22,38 +22,71 @@ struct StatusCommand {
         return watch()
     }
 
+    private var node: String? { conversation.invocation["node"] }
+
     private func show() -> ExitCode {
+        let invocation = conversation.invocation
+        let proofs = invocation.has("check") ? prove() : nil
         let (answer, code, complaint) = conversation.answer(to: .status)
         if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
         guard let answer else { return code == .done ? .refused : code }
-        let invocation = conversation.invocation
-        if invocation.wantsJSON { StandardOutput.say(json: answer) }
-        if invocation.wantsJSON, !invocation.has("check") { return .done }
-        guard let report = StatusCommand.read(answer) else { return .refused }
-        if !invocation.wantsJSON { say(view(report, .current).lines) }
-        let faults = invocation.has("check") ? StatusCommand.faults(of: report) : []
+        if invocation.wantsJSON, node == nil {
+            StandardOutput.say(json: answer)
+            if !invocation.has("check") { return .done }
+        }
+        guard var report = StatusCommand.read(answer), isKnown(in: report) else { return .refused }
+        if !invocation.wantsJSON { say(lines(report, .current)) }
+        if let member = report.members.first(where: { $0.name == node }) {
+            if invocation.wantsJSON { StandardOutput.say(jsonOf: member) }
+            report.members = [member]
+        }
+        let faults = invocation.has("check") ? StatusCommand.faults(of: report, proofs) : []
         for fault in faults { Transcript.complain("matriarch: \(fault)\n") }
         return faults.isEmpty ? .done : .refused
     }
 
+    /// Has the members try their readiness. Nil when the agent can't do that: the status then decides alone,
+    /// or its request tells what is wrong.
+    private func prove() -> [MemberCheck]? {
+        var arguments = ["round": "true"]
+        arguments["node"] = node
+        return ChecksCommand(conversation).ask(arguments).checks
+    }
+
+    private func isKnown(in report: StatusReport) -> Bool {
+        let names = report.members.map(\.name)
+        guard let node, !names.contains(node) else { return true }
+        Transcript.complain(
+            "matriarch: \(node) is not a member; the members are \(names.joined(separator: ", "))\n")
+        return false
+    }
+
     /// Why the cluster is not writable and whole, as the help of `--check` defines it.
-    static func faults(of report: StatusReport) -> [String] {
+    ///
+    /// - Parameter proofs: the members' own checks, which are newer than their lines in the status.
+    static func faults(of report: StatusReport, _ proofs: [MemberCheck]? = nil) -> [String] {
         let why = report.blockage.map { ": \($0.reason)" } ?? ""
         return (report.writable ? [] : ["the cluster is not writable\(why)"])
-            + report.members.compactMap { member in
-                guard member.reachable else { return "\(member.name) is unreachable" }
+            + (report.readOnly.map { ["applications' writes are refused, since \($0)"] } ?? [])
+            + report.members.flatMap { member -> [String] in
+                guard member.reachable else { return ["\(member.name) is unreachable"] }
                 let reason = member.reason.map { ": \($0)" } ?? ""
                 if member.state != .started {
-                    return "\(member.name) is in state \(member.state.rawValue)\(reason)"
+                    return ["\(member.name) is in state \(member.state.rawValue)\(reason)"]
                 }
-                if member.serving { return nil }
                 let duty = member.role == .replica ? "streaming" : "serving"
-                return "\(member.name) is not \(duty)\(reason)"
+                guard member.serving else { return ["\(member.name) is not \(duty)\(reason)"] }
+                let failing = (proofs ?? member.notReady.map { MemberCheck(node: member.name, $0) }).filter {
+                    $0.node == member.name && $0.group == MemberCheck.readiness && !$0.isPassing
+                }
+                return failing.map { "\(member.name) is not ready: \($0.text)" }
             }
     }
 
-    private func view(_ report: StatusReport, _ screen: Screen) -> StatusView {
-        StatusView(report: report, screen: screen, isWide: conversation.invocation.has("wide"))
+    private func lines(_ report: StatusReport, _ screen: Screen) -> [String] {
+        let view = StatusView(report: report, screen: screen, isWide: conversation.invocation.has("wide"))
+        guard let member = report.members.first(where: { $0.name == node }) else { return view.lines }
+        return MemberView(member: member, status: view).lines
     }
 
     private static func read(_ json: [UInt8]) -> StatusReport? {
@@ -86,7 +119,8 @@ struct StatusCommand {
                 Transcript.complain("matriarch: \(complaint ?? "refused")\n")
                 return code
             }
-            var lines = last.map { view($0.report, screen).lines } ?? []
+            if let last, !isKnown(in: last.report) { return .refused }
+            var lines = last.map { self.lines($0.report, screen) } ?? []
             if let complaint {
                 let age = last.map { " What follows is \((BootClock.now() - $0.at) / 1_000_000_000) s old." }
                 lines =

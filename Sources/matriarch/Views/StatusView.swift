@@ -167,7 +167,7 @@ struct StatusView {
         return [report.primaryRegion ?? ""] + others
     }
 
-    private func remarks(_ member: StatusReport.Line) -> [String] {
+    func remarks(_ member: StatusReport.Line) -> [String] {
         var remarks = [member.reason].compactMap(\.self)
         // An unreachable member fails all checks for lack of a report.
         if member.reachable { remarks += member.checks.failing.map(StatusView.failure) }
@@ -188,6 +188,10 @@ struct StatusView {
             remarks.append("has no copy of the logical slots \(slots) yet")
         }
         return remarks.flatMap { screen.hang($0, behind: "  \(member.name): ") }
+            + member.failedProofs.flatMap { fault in
+                screen.hang(fault.reason, behind: "  \(member.name) " + screen.paint("is not ready: ", .bad))
+                    + screen.hang(fault.remedy, behind: "    → ")
+            }
     }
 
     private static func failure(of check: String) -> String {
@@ -201,25 +205,25 @@ struct StatusView {
     }
 
     /// In the words of `sync_state` in `pg_stat_replication`.
-    private func syncState(_ member: StatusReport.Line) -> String {
+    func syncState(_ member: StatusReport.Line) -> String {
         if report.synchronous.need > 0, report.synchronous.standbys.contains(member.name) { return "quorum" }
         return member.role == .replica ? "async" : "-"
     }
 
     private func isWell(_ member: StatusReport.Line) -> Bool {
-        member.reachable && member.checks.passing == member.checks.total
+        member.reachable && member.checks.passing == member.checks.total && member.failedProofs.isEmpty
     }
 
-    private func state(_ member: StatusReport.Line) -> String {
+    func state(_ member: StatusReport.Line) -> String {
         let colour: Screen.Colour = isWell(member) ? .good : member.reachable ? .warning : .bad
         return screen.paint(member.state.rawValue, colour)
     }
 
-    private func role(_ member: StatusReport.Line) -> String {
+    func role(_ member: StatusReport.Line) -> String {
         member.role == .primary ? screen.paint("primary", .strong) : member.role.rawValue
     }
 
-    private func lag(_ member: StatusReport.Line) -> String {
+    func lag(_ member: StatusReport.Line) -> String {
         guard let bytes = member.lagBytes else { return "-" }
         if bytes == 0 { return "0" }
         let size =
@@ -228,7 +232,7 @@ struct StatusView {
         return size + ", " + StatusView.age(Int64(seconds * 1000))
     }
 
-    private func updated(_ member: StatusReport.Line) -> String {
+    func updated(_ member: StatusReport.Line) -> String {
         guard let age = member.ageMilliseconds else { return "never" }
         if !member.reachable { return "last seen \(StatusView.age(age)) ago" }
         return screen.width == nil ? member.updated ?? "-" : "\(StatusView.age(age)) ago"
@@ -238,7 +242,7 @@ struct StatusView {
         "\(milliseconds / 1000).\(milliseconds % 1000 / 100) s"
     }
 
-    private static func age(_ milliseconds: Int64) -> String {
+    static func age(_ milliseconds: Int64) -> String {
         let seconds = milliseconds / 1000
         if seconds < 10 { return self.seconds(milliseconds) }
         if seconds < 120 { return "\(seconds) s" }

@@ -53,6 +53,7 @@ final class ControlHandler: ControlServerDelegate {
         let schedule = ScheduleRequest(call: call, node: node)
         switch entry.id {
         case .status: status(call)
+        case .checks: helpers.checks.take(call)
         case .explain: explain(call)
         case .doctor: doctor(call)
         case .memberList: members(call)

@@ -18,12 +18,13 @@ final class PeerQuestionHandler {
     private let accounts: AccountHandler
     private let backups: Backups
     private let upgrade: UpgradeHandler
+    private let checks: ChecksHandler
 
     init(
         node: any NodeView, sender: EnvelopeSender, journal: EventJournal, doctor: Doctor,
         settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler,
         access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler, backups: Backups,
-        upgrade: UpgradeHandler
+        upgrade: UpgradeHandler, checks: ChecksHandler
     ) {
         self.node = node
         self.sender = sender
@@ -33,7 +34,7 @@ final class PeerQuestionHandler {
         self.inquiries = inquiries
         self.proxyHandler = proxyHandler
         (self.access, self.sessions, self.accounts) = (access, sessions, accounts)
-        (self.backups, self.upgrade) = (backups, upgrade)
+        (self.backups, self.upgrade, self.checks) = (backups, upgrade, checks)
     }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -47,6 +48,7 @@ final class PeerQuestionHandler {
         case .events: reply(id, Array(journal.newest.suffix(PeerQuestions.eventLimit)), on: channel)
         case .clock: reply(id, ClockReading(), on: channel)
         case .findings: doctor.examineNode { [weak self] in self?.reply(id, $0, on: channel) }
+        case .checks: checks.answerPeer(matter) { [weak self] in self?.reply(id, $0, on: channel) }
         case .trial:
             guard let proposal = SettingsProposal(json: matter) else { return }
             settings.test(proposal) { [weak self] in self?.reply(id, $0, on: channel) }

@@ -12,6 +12,8 @@ final class PeerQuestions {
         /// The peer answers at once, so the question takes only the round trip.
         case clock = "clock"
         case findings = "findings"
+        /// Asks for the peer's checks, perhaps after a round of its readiness probe.
+        case checks = "checks"
         /// Asks whether the peer's Postgres accepts the settings that follow as JSON.
         case trial = "trial"
         /// Asks for the settings of the peer's Postgres.

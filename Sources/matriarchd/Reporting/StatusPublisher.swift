@@ -153,6 +153,7 @@ final class StatusPublisher {
         report.replicationState = node.isStreaming ? "streaming" : nil
         report.lagBytes = mine?.lagBytes
         report.readyLagBytes = node.document?.maximumLagOnFailover ?? readyLag
+        report.yieldsReads = node.yieldsReads(within: report.readyLagBytes)
         if let mine = mine?.lsn, let theirs = status.members.first(where: { $0.name == status.primary })?.lsn
         {
             report.receivedLagBytes = mine.behind(theirs)

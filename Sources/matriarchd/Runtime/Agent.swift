@@ -92,6 +92,8 @@ final class Agent {
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
         helpers.schedule.request = { [unowned self] in request($0, $1) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
+        health.readiness.plan = { [local] in local.node.readinessPlan }
+        if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.parcels = helpers.upgrade.parcels.fetch
         followSecret()
         publisher.show(journal.newest)

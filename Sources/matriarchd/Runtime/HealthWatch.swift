@@ -17,6 +17,7 @@ final class HealthWatch {
     private let connection: ConnectionProbe
     private let storage: StorageProbe
     private let space: SpaceProbe
+    let readiness: ReadinessWatch
     private let publish: (HealthReport) -> Void
     private var connectionSilence = Silence()
     private var storageSilence = Silence()
@@ -26,12 +27,13 @@ final class HealthWatch {
 
     init(
         loop: EventLoop, connection: ConnectionProbe, storage: StorageProbe, space: SpaceProbe,
-        publish: @escaping (HealthReport) -> Void
+        readiness: ReadinessWatch, publish: @escaping (HealthReport) -> Void
     ) {
         self.loop = loop
         self.connection = connection
         self.storage = storage
         self.space = space
+        self.readiness = readiness
         self.publish = publish
     }
 
@@ -39,6 +41,7 @@ final class HealthWatch {
         try connection.start()
         try storage.start()
         try space.start()
+        try readiness.start()
         look()
     }
 
@@ -49,6 +52,7 @@ final class HealthWatch {
 
     private func look() {
         let report = report(at: Agent.now())
+        readiness.look(report)
         let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
         let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
         space.hurry(isTight)

@@ -11,6 +11,7 @@ struct Helpers {
     let proxyHandler: ProxyQuestionHandler
     let inquiries: Inquiries
     let doctor: Doctor
+    let checks: ChecksHandler
     let settings: SettingsHandler
     let access: AccessHandler
     let sessions: SessionsHandler
@@ -34,6 +35,7 @@ struct Helpers {
             node: node, loop: loop, peers: peers, clients: clients, writeProbe: writeProbe)
         inquiries = Inquiries(node: node, loop: loop, peers: peers)
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
+        checks = ChecksHandler(node: node, peers: peers)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)
@@ -47,6 +49,6 @@ struct Helpers {
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
             inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
-            accounts: accounts, backups: backups, upgrade: upgrade)
+            accounts: accounts, backups: backups, upgrade: upgrade, checks: checks)
     }
 }

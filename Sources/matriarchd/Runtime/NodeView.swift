@@ -16,6 +16,7 @@ protocol NodeView: AnyObject {
     /// The status at this moment, with dates.
     func status() -> StatusReport
     func explanation() -> Explanation
+    func checkList() -> [MemberCheck]
     func previewRemoval(of member: MemberID) -> MemberPreview
     func previewDemotion(of member: MemberID) -> MemberPreview
 }
@@ -41,6 +42,7 @@ final class LocalNode: NodeView {
     var checks: Checks { node.checks }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: Agent.now())) }
     func explanation() -> Explanation { node.explanation(at: Agent.now()) }
+    func checkList() -> [MemberCheck] { node.checkList(at: Agent.now()) }
     func previewRemoval(of member: MemberID) -> MemberPreview { node.previewRemoval(of: member) }
     func previewDemotion(of member: MemberID) -> MemberPreview { node.previewDemotion(of: member) }
 }

@@ -109,9 +109,22 @@ extension Service {
     private func health(_ instance: PostgresInstance, _ loop: EventLoop, _ to: AgentReference) throws
         -> HealthWatch
     {
-        HealthWatch(
+        // A pooler would log each connection that ends before its login.
+        let port = configuration.proxyPoolerPort == 0 ? UInt16(clamping: configuration.proxyPort) : 0
+        let probe = try ReadinessProbe(
+            instance: instance, stateDirectory: configuration.stateDirectory,
+            proxy: port == 0
+                ? nil : SocketAddress.listening(on: configuration.listenAddress, port: port).first
+        ) { report in
+            loop.post {
+                to.agent?.feed(.readinessReported(report))
+                to.agent?.health.readiness.reported(report)
+            }
+        }
+        return HealthWatch(
             loop: loop, connection: try ConnectionProbe(instance: instance),
-            storage: try StorageProbe(instance: instance), space: try SpaceProbe(instance: instance)
+            storage: try StorageProbe(instance: instance), space: try SpaceProbe(instance: instance),
+            readiness: ReadinessWatch(probe)
         ) { report in
             to.agent?.publisher.note(report)
             to.agent?.feed(.healthReported(report))

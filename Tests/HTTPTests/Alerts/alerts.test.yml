@@ -57,6 +57,9 @@ tests:
       - {series: 'matriarch_quorum_margin{cluster="lone",node="only"}', values: '0x40'}
       - {series: 'matriarch_voters{cluster="lone",node="only"}', values: '1x40'}
       - {series: 'matriarch_member_serving{cluster="main",node="pg1",member="pg3"}', values: '0x40'}
+      - {series: 'matriarch_member_ready{cluster="main",node="pg1",member="pg3"}', values: '0x40'}
+      - {series: 'matriarch_member_serving{cluster="main",node="pg1",member="pg2"}', values: '1x40'}
+      - {series: 'matriarch_member_ready{cluster="main",node="pg1",member="pg2"}', values: '0x40'}
       - {series: 'matriarch_member_lag_bytes{cluster="main",node="pg1",member="pg2"}', values: '134217728x40'}
       - {series: 'matriarch_takeovers_total{cluster="main",node="pg1",cause="leader-lost"}', values: '0+1x40'}
       - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="feed",server="s"}', values: '21474836480x40'}
@@ -76,6 +79,13 @@ tests:
             exp_annotations:
               summary: "pg3 neither takes writes nor streams"
               description: "`matriarch status` says what it does; `matriarch member remove` if it never comes back."
+      - eval_time: 20m
+        alertname: MatriarchMemberNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main, member: pg2}
+            exp_annotations:
+              summary: "pg2 refuses new clients, or would fail in a failover"
+              description: "`matriarch checks` has Postgres' error and the remedy."
       - eval_time: 20m
         alertname: MatriarchStandbyFarBehind
         exp_alerts:

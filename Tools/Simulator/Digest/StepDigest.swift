@@ -99,6 +99,7 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         case .postgresProgress: 11
         case .postgresNoted: 12
         case .requested: 13
+        case .readinessReported: 14
         }
     }
 }

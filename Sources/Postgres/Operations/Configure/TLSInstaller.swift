@@ -92,11 +92,8 @@ struct TLSInstaller {
         let certificate = SettingsText.values(in: files.settings)["ssl_cert_file"] ?? files.server
         let port = UInt16(clamping: instance.port)
         return SocketAddress.listening(on: instance.listenAddresses, port: port).contains { address in
-            guard let socket = try? Sockets.connect(to: address) else { return false }
+            guard let socket = try? Sockets.connectBlocking(to: address, seconds: 2) else { return false }
             defer { close(socket) }
-            guard fcntl(socket, F_SETFL, 0) == 0, (try? Sockets.setTimeouts(socket, seconds: 2)) != nil else {
-                return false
-            }
             return CertificateCheck.isServed(on: socket, certificate: certificate, authorities: files.trusted)
         }
     }

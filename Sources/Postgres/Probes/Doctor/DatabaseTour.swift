@@ -30,10 +30,10 @@ extension PostgresInstance {
         } catch { return ["unlogged tables, which a switchover empties, were not looked for: \(error)"] }
     }
 
-    private typealias Database = (oid: String, name: String)
+    typealias Database = (oid: String, name: String)
 
     /// Templates are left out, because a session in one keeps users from creating a database from it.
-    private func databases(_ session: Session, until deadline: Int64) throws(PostgresError) -> [Database] {
+    func databases(_ session: Session, until deadline: Int64) throws(PostgresError) -> [Database] {
         let question = """
             select oid, datname from pg_database
             where datallowconn and not datistemplate and datconnlimit <> -2 order by datname

@@ -1,0 +1,153 @@
+internal import Consensus
+internal import Glibc
+internal import Issuing
+internal import Platform
+internal import Supervision
+
+/// Whether a new client gets in and may write: the checks `login`, `tls`, `writes`, `rules` and `proxy`.
+struct ClientProof {
+    /// This machine can't log in at its own address: it is behind a NAT, or pg_hba sees another source. The
+    /// other members' replication connections prove that way then.
+    private var isOwnAddressBarred = false
+
+    mutating func run(
+        _ plan: ReadinessPlan, _ server: ServerFacts, at instance: PostgresInstance,
+        _ report: inout ReadinessReport
+    ) {
+        if server.hasTLS { Self.tryTLS(at: instance, on: plan.own.member, &report) }
+        if report.faults.isEmpty { tryLogin(plan.own, at: instance, &report) }
+        Self.checkWrites(server, at: instance, &report)
+    }
+
+    /// The replication role is the one role with a known password that is no superuser.
+    private mutating func tryLogin(
+        _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
+    ) {
+        var faults: [ReadinessFault] = []
+        do throws(PostgresError) {
+            if !isOwnAddressBarred {
+                try own.logIn(from: instance, databases: AgentDatabase(instance: instance).candidates)
+            }
+        } catch {
+            let isUnreachable = ["Is the server running", "could not translate"].contains {
+                error.message.contains($0)
+            }
+            isOwnAddressBarred = isUnreachable || error.kind == .timedOut || error.state?.code == "28000"
+            // The agent's own session has just begun, so this bars the role or the network, and not all clients.
+            if !isOwnAddressBarred, error.state?.category != "57" {
+                faults.append(Self.fault(of: error, own.member, isCertain: false))
+            }
+        }
+        let way = isOwnAddressBarred ? "over the Unix socket" : "at \(own.address), port \(own.port)"
+        report.conclude(.login, faults, otherwise: "a new session \(way) begins")
+    }
+
+    /// - Parameter isCertain: the login depends on nothing that a user can set for a role.
+    static func fault(of error: PostgresError, _ member: MemberID, isCertain: Bool = true) -> ReadinessFault {
+        let reason = "a new session fails: \(error.firstSentence)"
+        if error.state == .tooManyConnections {
+            return ReadinessFault(.login, reason, remedy: "end sessions, pool them, or raise max_connections")
+        }
+        if error.isDamage {
+            return ReadinessFault(
+                .login, reason, remedy: "`matriarch reinit \(member)`", barsClients: isCertain)
+        }
+        // A lack of memory or processes passes, and sessions that are open must not be cut for it.
+        let isBroken = isCertain && ["58", "XX"].contains(error.state?.category)
+        guard isBroken || isCertain && error.message.contains("No such file or directory") else {
+            return ReadinessFault(.login, reason, remedy: "read the server log on \(member)")
+        }
+        let cause =
+            error.message.contains("shared memory")
+            ? "; something removes Postgres' files in /dev/shm, as RemoveIPC in logind.conf does" : ""
+        return ReadinessFault(
+            .login, reason, remedy: "`matriarch restart \(member)`\(cause)", barsClients: isBroken,
+            restartMends: true)
+    }
+
+    private static func tryTLS(
+        at instance: PostgresInstance, on member: MemberID, _ report: inout ReadinessReport
+    ) {
+        let port = UInt16(clamping: instance.port)
+        guard let address = SocketAddress.listening(on: instance.listenAddresses, port: port).first else {
+            return
+        }
+        let remedy = "correct the ssl settings or files that the server log on \(member) names, and reload"
+        let fault: ReadinessFault? =
+            switch handshake(with: address) {
+            case .done: nil
+            case .declined:
+                ReadinessFault(
+                    .tls, "ssl is on, but Postgres offers no TLS", remedy: remedy, barsClients: true,
+                    restartMends: true)
+            case .failed(let why):
+                ReadinessFault(.tls, "a TLS handshake fails: \(why)", remedy: remedy, barsClients: true)
+            case .outOfDate(let why):
+                ReadinessFault(
+                    .tls, "the certificate that Postgres presents \(why)",
+                    remedy: "put a valid one in ssl_cert_file on \(member), then: select pg_reload_conf()")
+            case .silence:
+                ReadinessFault(
+                    .login, "Postgres does not answer a request for TLS",
+                    remedy: "read the server log on \(member)")
+            }
+        report.conclude(
+            .tls, fault.map { [$0] } ?? [], otherwise: "a TLS handshake shows a valid certificate")
+    }
+
+    /// Whether the proxy leads to a server. What that server answers is the primary's to judge.
+    static func tryProxy(at address: SocketAddress, on member: MemberID, _ report: inout ReadinessReport) {
+        let fault = ReadinessFault(
+            .proxy, "a connection to port \(address.port ?? 0) on \(member) does not reach the primary",
+            remedy: "on \(member): systemctl status matriarch-proxy, and the network to the primary")
+        report.conclude(
+            .proxy, handshake(with: address) == .silence ? [fault] : [],
+            otherwise: "a connection to port \(address.port ?? 0) reaches the primary")
+    }
+
+    private static func handshake(with address: SocketAddress) -> CertificateCheck.Handshake {
+        let seconds = Int(ReadinessProbe.timeout.components.seconds)
+        guard let socket = try? Sockets.connectBlocking(to: address, seconds: seconds) else {
+            return .silence
+        }
+        defer { close(socket) }
+        return CertificateCheck.handshake(on: socket)
+    }
+
+    /// The agent's own write probe overrides this setting. In the agent's file it is `disk_read_only_at`.
+    private static func checkWrites(
+        _ server: ServerFacts, at instance: PostgresInstance, _ report: inout ReadinessReport
+    ) {
+        let name = "default_transaction_read_only"
+        let faults = server.values(of: name).filter { setting in
+            let value = setting.value.lowercased()
+            return setting.isGeneral && setting.origin != ManagedSettings(instance: instance).file
+                && (value == "on" || ["t", "y", "1"].contains(value.prefix(1)))
+        }
+        report.conclude(
+            .writes,
+            faults.map {
+                ReadinessFault(
+                    .writes, "clients' transactions are read-only: \(name) is on, by \($0.origin)",
+                    remedy: "reset it there")
+            }, otherwise: "no setting makes all sessions read-only")
+    }
+
+    /// Rules that Postgres could not load are tried again at its next start.
+    static func tryRules(
+        _ plan: ReadinessPlan, at instance: PostgresInstance, _ report: inout ReadinessReport
+    ) {
+        let hba = (try? Files.readText(AccessRules.hbaFile(instance))) ?? ""
+        guard let failure = AccessRules.failure(in: hba) else {
+            return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))
+        }
+        let rules = plan.access.flatMap { try? ClientRules($0) }
+        report.faults.append(
+            ReadinessFault(
+                .rules, failure,
+                remedy:
+                    "change that rule with `matriarch access set`, or install on \(plan.own.member) what it needs",
+                barsClients: true,
+                restartMends: rules.map { TrialServer(instance).load($0) == .loaded } ?? false))
+    }
+}

@@ -1,0 +1,132 @@
+internal import Supervision
+
+/// The check `libraries`: new backends load what sessions, the walreceiver and the databases' functions need.
+///
+/// A round visits a few databases in turn. After `forget` it visits all that it has time for.
+struct LibraryProof {
+    private struct Visit {
+        let libraries: [String]
+        let error: String?
+    }
+
+    private static let databasesEachRound = 2
+    private static let tourTime = Duration.seconds(1)
+    private static let remedy =
+        "install the package that has this library, in the version of the other members"
+
+    private var visits: [String: Visit] = [:]
+    private var turn = 0
+
+    /// The programs or the libraries may have changed.
+    mutating func forget() { visits = [:] }
+
+    mutating func run(
+        _ server: ServerFacts, _ session: Session, at instance: PostgresInstance,
+        _ report: inout ReadinessReport
+    ) throws(PostgresError) {
+        let databases = try instance.databases(session, until: Deadline.after(ReadinessProbe.timeout)).map(
+            \.name)
+        var faults = try preloadFaults(server, session, at: instance)
+        if let error = try Self.firstError(of: ["$libdir/plpgsql", "libpqwalreceiver"], session) {
+            faults.append(
+                ReadinessFault(.libraries, error, remedy: "install PostgreSQL again, and restart it"))
+        }
+        tour(databases, at: instance)
+        for database in databases {
+            guard let error = visits[database]?.error else { continue }
+            let reason = "functions in the database \(database) fail: \(error)"
+            faults.append(ReadinessFault(.libraries, reason, remedy: Self.remedy + ", or drop the extension"))
+            break
+        }
+        let seen = databases.count { visits[$0] != nil }
+        report.conclude(
+            .libraries, Array(faults.prefix(2)),
+            otherwise: "new backends load their libraries, in \(seen) of \(databases.count) databases")
+    }
+
+    private func preloadFaults(_ server: ServerFacts, _ session: Session, at instance: PostgresInstance)
+        throws(PostgresError) -> [ReadinessFault]
+    {
+        var tried: Set<[String]> = []
+        for name in ["session_preload_libraries", "local_preload_libraries"] {
+            for setting in server.values(of: name) {
+                let libraries = Libraries.names(in: setting.value).map { library in
+                    let isPlugin = name == "local_preload_libraries" && !library.contains("/")
+                    return isPlugin ? "$libdir/plugins/\(library)" : library
+                }
+                guard tried.insert(libraries).inserted,
+                    let error = try Self.firstError(of: libraries, session)
+                else { continue }
+                return [
+                    ReadinessFault(
+                        .libraries, "sessions can't begin with \(name) as set by \(setting.origin): \(error)",
+                        remedy: Self.remedy + ", or reset the setting",
+                        barsClients: setting.isGeneral && Self.refusesSessions(instance))
+                ]
+            }
+        }
+        return []
+    }
+
+    /// A file may say something that no reload has brought into force yet.
+    private static func refusesSessions(_ instance: PostgresInstance) -> Bool {
+        var parameters = instance.clientParameters
+        parameters["options"] = "-c lc_messages=C"
+        do throws(PostgresError) {
+            _ = try instance.openSession(with: parameters, until: Deadline.after(ReadinessProbe.timeout))
+            return false
+        } catch { return isLoadFailure(error) }
+    }
+
+    private mutating func tour(_ databases: [String], at instance: PostgresInstance) {
+        if databases.isEmpty { return }
+        let present = Set(databases)
+        visits = visits.filter { present.contains($0.key) }
+        let inTurn = (0..<min(Self.databasesEachRound, databases.count)).map {
+            databases[(turn + $0) % databases.count]
+        }
+        turn = (turn + inTurn.count) % databases.count
+        let open = databases.filter {
+            !inTurn.contains($0) && (visits[$0] == nil || visits[$0]?.error != nil)
+        }
+        let end = Deadline.after(Self.tourTime)
+        for database in inTurn + open where !Deadline.isPast(end) {
+            // A database that is being dropped, or whose catalog is locked, is visited in a later round.
+            if let visit = try? visit(database, at: instance) { visits[database] = visit }
+        }
+    }
+
+    /// Loads in the database's own session, as its clients would: libraries of two databases may conflict.
+    private func visit(_ database: String, at instance: PostgresInstance) throws(PostgresError) -> Visit {
+        let deadline = Deadline.after(ReadinessProbe.timeout)
+        let session = try Session.open(instance.quietParameters, inOneOf: [database], until: deadline)
+        // 16384 is the first OID of users' objects, and 13 that of the language C.
+        let question = "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
+        let libraries = try session.query(question, until: deadline).cells.compactMap { $0[0] }
+        if let last = visits[database], last.libraries == libraries, last.error == nil { return last }
+        return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
+    }
+
+    private static func firstError(of libraries: [String], _ session: Session) throws(PostgresError)
+        -> String?
+    {
+        for library in libraries {
+            let deadline = Deadline.after(ReadinessProbe.timeout)
+            let load = try session.query("select format('load %L', $1::text)", [library], until: deadline)
+                .value
+            do { _ = try session.command(load ?? "", until: deadline) } catch {
+                if isLoadFailure(error) { return error.message }
+                // The library is there, and refuses to be loaded by this command.
+                if error.state == nil { throw error }
+            }
+        }
+        return nil
+    }
+
+    /// The messages of dfmgr.c.
+    private static func isLoadFailure(_ error: PostgresError) -> Bool {
+        ["could not access file", "could not load library", "incompatible library"].contains {
+            error.message.hasPrefix($0)
+        }
+    }
+}

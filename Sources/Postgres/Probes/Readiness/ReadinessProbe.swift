@@ -1,0 +1,217 @@
+internal import Consensus
+public import Platform
+public import Supervision
+internal import Synchronization
+
+/// Tries what this member would need as primary and as a standby of each other candidate
+/// (docs/internals/readiness.md).
+///
+/// A round runs at once after a change of the plan or of a file, and otherwise seldom. Between rounds the
+/// probe only looks at the files' stamps.
+public final class ReadinessProbe: Sendable {
+    private struct Request: Equatable {
+        var plan: ReadinessPlan?
+        /// What the more frequent `ConnectionProbe` has found.
+        var symptom: String?
+        /// How many rounds operators have asked for, and how many of them were to repeat everything.
+        var asked = 0
+        var askedThoroughly = 0
+    }
+
+    /// What lasts from one round to the next.
+    private struct Memory {
+        var request = Request()
+        var dueAt: Int64 = 0
+        var pause = ReadinessProbe.firstPause
+        var postmaster: ProcessTable.Entry.Name?
+        var clients = ClientProof()
+        var libraries = LibraryProof()
+        var start = StartProof()
+        var workingSources: [MemberID] = []
+    }
+
+    private static let lookInterval = Duration.seconds(2)
+    /// After a round with faults. It doubles up to the usual interval, so that a fault fills no log.
+    private static let firstPause = Duration.seconds(5)
+    /// A fault counts only if it is found again after this time, since a restart or a reload may cause one.
+    private static let confirmation = Duration.seconds(1)
+    /// For one login or query.
+    static let timeout = Duration.seconds(3)
+
+    private let instance: PostgresInstance
+    private let stateDirectory: String
+    private let proxy: SocketAddress?
+    private let publish: @Sendable (ReadinessReport) -> Void
+    private let request = Mutex(Request())
+    private let thread: ProbeThread<Memory>
+
+    /// - Parameters:
+    ///   - proxy: where the local proxy takes clients for the primary; nil when it is not to be tried.
+    ///   - publish: called on the probe's thread after each round.
+    public init(
+        instance: PostgresInstance, stateDirectory: String, proxy: SocketAddress?,
+        publish: @escaping @Sendable (ReadinessReport) -> Void
+    ) throws(SystemError) {
+        (self.instance, self.stateDirectory) = (instance, stateDirectory)
+        (self.proxy, self.publish) = (proxy, publish)
+        thread = try ProbeThread(every: ReadinessReport.interval, whileWanted: Self.lookInterval, Memory())
+    }
+
+    /// Starts the thread, which ends with the process; called once.
+    public func start() throws(SystemError) {
+        try thread.start(name: "readiness") { [self] _, memory in look(memory) }
+    }
+
+    /// From any thread.
+    ///
+    /// - Parameter plan: nil lets the probe rest.
+    public func follow(_ plan: ReadinessPlan?, symptom: String?) {
+        let isNew = request.withLock { request in
+            defer { (request.plan, request.symptom) = (plan, symptom) }
+            return request.plan != plan || request.symptom != symptom
+        }
+        thread.want(plan != nil)
+        if isNew { thread.wake() }
+    }
+
+    /// Asks for a round that begins from now on. From any thread.
+    ///
+    /// - Parameter thoroughly: also repeats what is otherwise tried only when files have changed.
+    public func ask(thoroughly: Bool) {
+        request.withLock { request in
+            request.asked += 1
+            if thoroughly { request.askedThoroughly += 1 }
+        }
+        thread.wake()
+    }
+
+    private func look(_ before: Memory) -> Memory {
+        let request = request.withLock { $0 }
+        guard let plan = request.plan,
+            request != before.request || Deadline.isPast(before.dueAt) || before.start.haveFilesChanged,
+            let postmaster = Postmaster.find(instance)
+        else { return before }
+        var memory = before
+        let isThorough = request.askedThoroughly != before.request.askedThoroughly
+        if isThorough || before.start.haveFilesChanged || postmaster.entry.name != before.postmaster {
+            memory.libraries.forget()
+        }
+        if isThorough { memory.start.forget() }
+        if plan.own != before.request.plan?.own { memory.clients = ClientProof() }
+        var report = round(plan, &memory)
+        if report?.isFlawless == false {
+            Deadline.pause(Self.confirmation)
+            report = round(plan, &memory)
+        }
+        // The next look tries again.
+        guard let report, postmaster.isRunning, !postmaster.isStopping,
+            report.isFlawless || self.request.withLock({ $0.plan }) == plan
+        else { return before }
+        let pause = report.isFlawless ? ReadinessReport.interval : before.pause
+        memory.pause = report.isFlawless ? Self.firstPause : min(before.pause * 2, ReadinessReport.interval)
+        (memory.request, memory.dueAt) = (request, Deadline.after(pause))
+        memory.postmaster = postmaster.entry.name
+        publish(report)
+        return memory
+    }
+
+    /// - Returns: nil when Postgres is starting or stopping.
+    private func round(_ plan: ReadinessPlan, _ memory: inout Memory) -> ReadinessReport? {
+        var report = ReadinessReport(takenAt: Instant(nanoseconds: BootClock.now()))
+        var server: ServerFacts?
+        do throws(PostgresError) {
+            let session = try instance.openSession(
+                with: instance.quietParameters, until: Deadline.after(Self.timeout))
+            let facts = try ServerFacts(session)
+            server = facts
+            memory.clients.run(plan, facts, at: instance, &report)
+            try memory.libraries.run(facts, session, at: instance, &report)
+        } catch {
+            if error.state?.category == "57" { return nil }
+            report.faults.append(ClientProof.fault(of: error, plan.own.member))
+        }
+        ClientProof.tryRules(plan, at: instance, &report)
+        memory.start.run(server, on: plan.own.member, at: instance, &report)
+        SpaceProof.run(at: instance, stateDirectory: stateDirectory, &report)
+        if plan.triesProxy, let proxy { ClientProof.tryProxy(at: proxy, on: plan.own.member, &report) }
+        trySources(plan.sources, &memory.workingSources, &report)
+        return report
+    }
+
+    private func trySources(
+        _ sources: [Upstream], _ working: inout [MemberID], _ report: inout ReadinessReport
+    ) {
+        var reached: [String] = []
+        for source in sources {
+            do throws(PostgresError) {
+                try source.logIn(from: instance, databases: nil)
+                reached.append(source.member.name)
+                if !working.contains(source.member) { working.append(source.member) }
+            } catch {
+                // That member is about to report its restart.
+                if error.state?.category == "57" { continue }
+                working.removeAll { $0 == source.member }
+                report.failedSources.append(FailedSource(source.member, error: error.firstSentence))
+            }
+        }
+        report.workingSources = working
+        if reached.isEmpty { return }
+        let text = "a new replication connection to \(reached.joined(separator: ", ")) works"
+        report.passed.append((.replication, text))
+    }
+}
+
+extension ReadinessReport {
+    fileprivate var isFlawless: Bool { faults.isEmpty && failedSources.isEmpty }
+
+    /// Adds the faults of a check, or else that it has passed.
+    mutating func conclude(_ check: ReadinessCheck, _ found: [ReadinessFault], otherwise text: String) {
+        faults += found
+        if found.isEmpty { passed.append((check, text)) }
+    }
+}
+
+extension Upstream {
+    /// Logs in as the replication role. It installs no certificate, since a plan may be older than the files.
+    ///
+    /// - Parameter databases: nil for a replication connection.
+    func logIn(from instance: PostgresInstance, databases: [String]?) throws(PostgresError) {
+        var parameters = installedParameters(from: instance)
+        // Under the standby's own name it would show as that standby in pg_stat_replication.
+        parameters["application_name"] = "matriarch_readiness"
+        if databases == nil { parameters["replication"] = "true" }
+        _ = try firstAcceptedPassword { password throws(PostgresError) in
+            let all = parameters.merging(["password": password]) { $1 }
+            let deadline = Deadline.after(ReadinessProbe.timeout)
+            _ = try Session.open(all, inOneOf: databases ?? ["replication"], until: deadline)
+        }
+    }
+}
+
+extension PostgresInstance {
+    /// The agent's own role, in a session whose statements and errors stay out of the server log.
+    var quietParameters: [String: String] {
+        var parameters = localParameters
+        parameters["options"]? += SessionOptions.text([
+            "log_min_messages=fatal", "log_statement=none", "log_min_duration_statement=-1",
+            "log_duration=off",
+            "lock_timeout=200ms",
+        ])
+        return parameters
+    }
+}
+
+extension PostgresError {
+    /// Without libpq's preamble and its questions to the user.
+    var firstSentence: String {
+        if kind == .timedOut { return "no answer in time" }
+        let cause = message.firstRange(of: "failed: ").map { message[$0.upperBound...] } ?? message[...]
+        return String(cause.prefix { $0 != "\t" }).trimmingBlanks
+    }
+}
+
+extension String {
+    var trimmingBlanks: String {
+        String(drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
+    }
+}

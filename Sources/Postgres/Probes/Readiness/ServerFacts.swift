@@ -1,0 +1,55 @@
+/// What a round of the readiness probe reads from the running Postgres.
+struct ServerFacts {
+    /// A value that a configuration file, or `ALTER ROLE` or `ALTER DATABASE`, gives a setting.
+    struct Setting: Hashable {
+        let name: String
+        let value: String
+        /// A file's path, or the statement that stored the value.
+        let origin: String
+        /// It holds for every session.
+        let isGeneral: Bool
+    }
+
+    /// As `postgres --version` ends: `15.18 (Debian 15.18-0+deb12u1)`.
+    let version: String
+    let hasTLS: Bool
+    /// Where Postgres looks for libraries.
+    let libraryDirectories: [String]
+    /// In the order in which Postgres reads them.
+    let inFiles: [Setting]
+    private let stored: [Setting]
+
+    private static let general = """
+        select current_setting('server_version'), current_setting('ssl'),
+               replace(current_setting('dynamic_library_path'), '$libdir', setting) || ':' || setting
+        from pg_config() where name = 'PKGLIBDIR'
+        """
+    private static let files =
+        "select lower(name), setting, sourcefile, true from pg_file_settings order by seqno"
+    private static let catalog = """
+        select split_part(line, '=', 1), substr(line, strpos(line, '=') + 1),
+               case when setrole = 0 and setdatabase <> 0 then 'ALTER DATABASE ' || quote_ident(datname)
+                    when setrole = 0 then 'ALTER ROLE ALL' else 'ALTER ROLE ' || setrole::regrole end,
+               setrole = 0 and setdatabase = 0
+        from pg_db_role_setting left join pg_database d on d.oid = setdatabase, unnest(setconfig) line
+        where line ~ '^((session|local)_preload_libraries|default_transaction_read_only)=' limit 1000
+        """
+
+    init(_ session: Session) throws(PostgresError) {
+        func settings(_ question: String) throws(PostgresError) -> [Setting] {
+            try session.query(question, until: Deadline.after(ReadinessProbe.timeout)).cells.map {
+                Setting(name: $0[0] ?? "", value: $0[1] ?? "", origin: $0[2] ?? "", isGeneral: $0[3] == "t")
+            }
+        }
+        let row = try session.query(Self.general, until: Deadline.after(ReadinessProbe.timeout)).first
+        (version, hasTLS) = (row?[0] ?? "", row?[1] == "on")
+        libraryDirectories = (row?[2] ?? "").split(separator: ":").map(String.init)
+        (inFiles, stored) = (try settings(Self.files), try settings(Self.catalog))
+    }
+
+    /// The value for all sessions, and those for single roles and databases.
+    func values(of name: String) -> [Setting] {
+        let all = (inFiles + stored).filter { $0.name == name }
+        return all.filter(\.isGeneral).suffix(1) + all.filter { !$0.isGeneral }
+    }
+}

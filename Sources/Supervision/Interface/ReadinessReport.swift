@@ -1,0 +1,91 @@
+public import Consensus
+
+/// What a member tries in order to know that it is ready (protocol: Readiness).
+public enum ReadinessCheck: String, CaseIterable, Sendable {
+    case login, tls, rules, libraries, writes, programs, start, space, proxy, replication
+    // The node concludes these from what it knows.
+    case postgres, state, agent, role
+    /// The running Postgres has not been tried yet.
+    case pending
+}
+
+/// One reason why a member is not ready. The keys are those of `not_ready` in the status.
+public struct ReadinessFault: Hashable, Codable, Sendable {
+    /// A `ReadinessCheck`, as text: a later release may know more of them.
+    public var check: String
+    public var reason: String
+    public var remedy: String
+    /// No new client gets in.
+    public var barsClients: Bool?
+    /// A restart of Postgres would end the fault.
+    public var restartMends: Bool?
+
+    /// Each heartbeat carries the faults, so Postgres' messages are cut to this length.
+    static let longestReason = 400
+
+    private enum CodingKeys: String, CodingKey {
+        case check = "check"
+        case reason = "reason"
+        case remedy = "remedy"
+        case barsClients = "barsClients"
+        case restartMends = "restartMends"
+    }
+
+    public init(
+        _ check: ReadinessCheck, _ reason: String, remedy: String, barsClients: Bool = false,
+        restartMends: Bool = false
+    ) {
+        (self.check, self.remedy) = (check.rawValue, remedy)
+        self.reason = String(reason.prefix(Self.longestReason))
+        (self.barsClients, self.restartMends) = (barsClients ? true : nil, restartMends ? true : nil)
+    }
+
+    public func isOf(_ check: ReadinessCheck) -> Bool { self.check == check.rawValue }
+}
+
+/// A candidate for the primary role to which a member can't open a replication connection.
+public struct FailedSource: Hashable, Codable, Sendable {
+    public var member: MemberID
+    public var error: String
+
+    private enum CodingKeys: String, CodingKey {
+        case member = "member"
+        case error = "error"
+    }
+
+    public init(_ member: MemberID, error: String) {
+        (self.member, self.error) = (member, String(error.prefix(ReadinessFault.longestReason)))
+    }
+}
+
+/// What the readiness probe is to try. Another plan makes it try again at once.
+public struct ReadinessPlan: Hashable, Sendable {
+    /// This member's own Postgres, as the others connect to it.
+    public var own: Upstream
+    /// The other members that may become primary, and that should take a replication connection now.
+    public var sources: [Upstream]
+    public var access: AccessPolicy?
+    /// A primary is open, so the local proxy should lead to it.
+    public var triesProxy: Bool
+    /// When Postgres last ended or was configured.
+    public var changedAt: Instant?
+}
+
+/// The result of one round of the readiness probe. A check that could not be tried is in neither list.
+public struct ReadinessReport: Sendable {
+    /// When the round began.
+    public var takenAt: Instant
+    /// The checks that passed, each with what was tried.
+    public var passed: [(check: ReadinessCheck, text: String)] = []
+    public var faults: [ReadinessFault] = []
+    public var failedSources: [FailedSource] = []
+    /// The members whose last replication connection succeeded, in this round or an earlier one.
+    public var workingSources: [MemberID] = []
+
+    /// The time between two rounds while nothing changes.
+    public static let interval = Duration.seconds(45)
+    /// An older report proves nothing: the probe may hang.
+    static let validity = interval * 3
+
+    public init(takenAt: Instant) { self.takenAt = takenAt }
+}

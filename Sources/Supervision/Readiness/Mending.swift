@@ -1,0 +1,99 @@
+import Consensus
+
+// What a restart of a standby or a switchover would mend is mended (protocol: Readiness).
+
+extension Rule {
+    static let restartUnready = Rule(
+        name: "restart-unready", why: "A standby is restarted when that makes it ready again.",
+        applies: { $0.mayRestartUnready }, action: { _ in .restartToMend })
+
+    static let leaveUnready = Rule(
+        name: "leave-unready",
+        why: "A primary that refuses clients, or needs a restart, switches over to a member that is ready.",
+        applies: { $0.readyHeir != nil },
+        action: { node in node.readyHeir.map(Action.switchOverToMend) ?? .wait(nil) })
+}
+
+extension Node {
+    /// Nothing is mended while an operator has paused the cluster, or while it changes otherwise.
+    private var mayMend: Bool {
+        readiness.isMendDue(asPrimary: isLeader, at: now) && !isPaused && !isStopping
+            && document?.switchover == nil
+            && document?.isUpgradeUndecided != true && requests.restart == nil
+    }
+
+    private var needsRestart: Bool {
+        mayMend && readiness.isMendable && !isLeader && postgres.state == .standby && hasUsableData
+    }
+
+    /// A standby asks until its Postgres has ended, so that no other gets the turn while it still streams.
+    var asksToRestart: Bool {
+        readiness.isMendable && (needsRestart || !isLeader && jobs.foreground?.order.kind == .stop)
+    }
+
+    /// A standby that receives nothing needs no turn, since no commit waits for it. During a failover it
+    /// stays up if it can still answer the freeze.
+    fileprivate var mayRestartUnready: Bool {
+        guard needsRestart, jobs.background == nil, mayTry(.stop) else { return false }
+        return isStreaming ? freshBeacon?.restarter == me : hasPrimaryBeacon || clientBar != nil
+    }
+
+    /// On the primary: the standby that may restart. One at a time, and none while another is on its way
+    /// back.
+    var restarter: MemberID? {
+        guard peers.reports.contains(where: { $0.report.asksToRestart == true }), isOpen, slotLoader == nil,
+            let document, document.switchover == nil
+        else { return nil }
+        let standbys = peers.reports.filter { heard in
+            heard.member != me && isReachable(heard.member) && heard.report.dataState == .valid
+                && document.member(heard.member)?.kind == .data && heard.report.state != .failed
+        }
+        // Commits wait only for the primary's own region.
+        let near = standbys.filter { document.member($0.member)?.region == document.primaryRegion }
+        guard near.allSatisfy(\.report.streaming) else { return nil }
+        return standbys.first { $0.report.asksToRestart == true && $0.report.streaming }?.member
+    }
+
+    /// The member that an unready primary switches over to. The standbys restart first.
+    fileprivate var readyHeir: MemberID? {
+        guard mayMend, mayOfferSwitchover, let document, !isDocumentChanging(document),
+            readiness.refusal != nil || restarter == nil
+        else { return nil }
+        return heirs.first { heir in
+            // An heir that lets clients in is better than a primary that does not.
+            let isBetter = grade(of: heir) == .ready || grade(of: heir) > readiness.grade
+            return isBetter && report(of: heir)?.report.isProven != false && !hasMuchToReplay(heir)
+                && slotsLeft(behindBy: heir) == nil
+        }
+    }
+
+    mutating func restartToMend() {
+        let reason = readiness.verdict.first { $0.restartMends == true }?.reason ?? ""
+        readiness.mendBegan(at: now)
+        record(.restart, .notice, "Postgres on \(me) is restarted: \(reason)")
+        start(.stop(bound: settings.stopTimeout))
+    }
+
+    mutating func switchOverToMend(to heir: MemberID) -> Bool {
+        guard var document else { return false }
+        let fault = readiness.refusal ?? readiness.verdict.first { $0.restartMends == true }
+        readiness.mendBegan(at: now)
+        document.switchover = SwitchoverIntent(target: heir, from: me, term: raft.term, reason: "not ready")
+        record(.switchover, .notice, "switching over from \(me) to \(heir): \(fault?.reason ?? "")")
+        return propose(document, "")
+    }
+
+    /// Why an operator's switchover must not go to this member: it is less ready than another that could take
+    /// over, or lets no client in.
+    func readinessRefusal(of target: MemberID) -> CommandAnswer? {
+        guard let fault = readinessFault(of: target),
+            fault.barsClients == true || heirs.contains(where: { grade(of: $0) > grade(of: target) })
+        else { return nil }
+        let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
+        // The faults of a Postgres that has just been restarted are those of the one before.
+        let theirs = report(of: target)?.report
+        let passes =
+            theirs?.isProven == false || theirs?.notReady?.contains { $0.restartMends == true } == true
+        return passes ? .tryAgain(reason) : .refused(reason)
+    }
+}

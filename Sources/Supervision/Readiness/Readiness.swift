@@ -1,0 +1,96 @@
+import Consensus
+
+/// What a member's proofs have found, the verdict on them, and when the member last tried to mend a fault
+/// (protocol: Readiness).
+struct Readiness: Sendable {
+    /// How well a member would do as primary. A higher grade is always preferred.
+    enum Grade: Comparable, Sendable {
+        case barsClients, notReady, ready
+
+        init(_ faults: [ReadinessFault]?) {
+            guard let faults, !faults.isEmpty else {
+                self = .ready
+                return
+            }
+            self = faults.contains { $0.barsClients == true } ? .barsClients : .notReady
+        }
+    }
+
+    /// A fault must last this long before a restart: a package may be half installed.
+    private static let restartDelay = Duration.seconds(2)
+    /// The standbys try again when the primary reports a fault, and may then find that they have it too.
+    private static let switchoverDelay = Duration.seconds(5)
+    /// The least time between two attempts to mend. It doubles with each, since they may mend nothing.
+    private static let backoff = Duration.seconds(10)...Duration.seconds(600)
+    /// An attempt after so long a time counts as the first.
+    private static let calmTime = Duration.seconds(1800)
+
+    /// The last round on the running Postgres; nil before the first.
+    private(set) var report: ReadinessReport?
+    /// The faults of the last round. Those that no restart mends are kept while Postgres restarts. Nil until
+    /// the probe has reported.
+    private(set) var found: [ReadinessFault]?
+    /// Why the member is not ready: its own faults, and what the others have found of it.
+    private(set) var verdict: [ReadinessFault] = []
+    private(set) var changedAt: Instant?
+    private var diedAt: Instant?
+    private var faultySince: Instant?
+    private var mendableSince: Instant?
+    private var lastMend: (at: Instant, wait: Duration)?
+    /// The failing checks that an alarm has named.
+    private(set) var alarmed: [String] = []
+
+    var grade: Grade { Grade(verdict) }
+
+    /// Whether a restart would mend something, and Postgres would come back from it.
+    var isMendable: Bool {
+        verdict.contains { $0.restartMends == true } && !verdict.contains { $0.isOf(.start) }
+    }
+
+    /// The fault by which new clients are refused: all of them, or those that verify the certificate.
+    var refusal: ReadinessFault? {
+        verdict.first { $0.barsClients == true } ?? verdict.first { $0.isOf(.tls) }
+    }
+
+    func isProven(at now: Instant) -> Bool {
+        report.map { now - $0.takenAt < ReadinessReport.validity } ?? false
+    }
+
+    func hasBeenFaulty(for length: Duration, at now: Instant) -> Bool {
+        faultySince.map { now - $0 >= length } ?? false
+    }
+
+    /// Whether a restart, or for a primary a switchover, is due.
+    func isMendDue(asPrimary: Bool, at now: Instant) -> Bool {
+        let delay = asPrimary ? Self.switchoverDelay : Self.restartDelay
+        guard let mendableSince, now - mendableSince >= delay else { return false }
+        return lastMend.map { now - $0.at >= $0.wait } ?? true
+    }
+
+    /// A round that began before Postgres ended says nothing of the next one.
+    mutating func reported(_ new: ReadinessReport) {
+        if let diedAt, new.takenAt <= diedAt { return }
+        (report, found) = (new, new.faults)
+    }
+
+    mutating func postgresDied(at now: Instant) {
+        (report, diedAt, changedAt) = (nil, now, now)
+        let hadOtherPrograms = found?.contains { $0.isOf(.programs) } == true
+        found?.removeAll { $0.restartMends == true || hadOtherPrograms && $0.isOf(.libraries) }
+    }
+
+    mutating func postgresConfigured(at now: Instant) { changedAt = now }
+
+    mutating func judged(_ faults: [ReadinessFault], at now: Instant) {
+        verdict = faults
+        faultySince = faults.isEmpty ? nil : faultySince ?? now
+        mendableSince = isMendable || refusal != nil ? mendableSince ?? now : nil
+    }
+
+    mutating func mendBegan(at now: Instant) {
+        let before = lastMend.flatMap { now - $0.at < Self.calmTime ? $0.wait : nil }
+        lastMend = (now, before.map { min($0 * 2, Self.backoff.upperBound) } ?? Self.backoff.lowerBound)
+    }
+
+    mutating func alarmRaised(for checks: [String]) { alarmed = checks }
+}

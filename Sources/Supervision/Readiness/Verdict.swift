@@ -1,0 +1,146 @@
+import Consensus
+
+/// What a member tries, and the one verdict that it makes of the results (protocol: Readiness).
+extension Node {
+    /// Nil while the probe should rest: Postgres is not in its role, or is being changed. A failover does
+    /// not share the machine with it.
+    public var readinessPlan: ReadinessPlan? {
+        guard let document, let mine = myRecord, isAlive, foreignSystem == nil, !isStopping,
+            isOpen || postgres.state == .standby && !isHeldFrozen && !isLeader, jobs.foreground == nil,
+            jobs.background?.order.kind != .configure, document.switchover == nil,
+            !document.isUpgradeUndecided
+        else { return nil }
+        func upstream(_ source: Member) -> Upstream {
+            document.upstream(for: mine, named: mine.joiningName, from: source, on: 0)
+        }
+        return ReadinessPlan(
+            own: upstream(mine), sources: document.members.filter(isTriedAsSource).map(upstream),
+            access: document.security?.access, triesProxy: triesProxy, changedAt: readiness.changedAt)
+    }
+
+    /// Whether the member may become primary, and nothing is known that would make it refuse a standby.
+    private func isTriedAsSource(_ member: Member) -> Bool {
+        guard member.id != me, let document, isReachable(member.id),
+            document.carriesSlots(member) || member.id == document.primary?.member,
+            let theirs = report(of: member.id)?.report
+        else { return false }
+        return theirs.state == .started && theirs.dataState == .valid && theirs.role != .none
+            && theirs.securityRevision ?? 0 == document.security?.revision ?? 0
+            && !Node.failsLogins(theirs.notReady)
+    }
+
+    private var triesProxy: Bool {
+        guard let primary = openPrimary else { return false }
+        return !Node.failsLogins(primary == me ? readiness.found : report(of: primary)?.report.notReady)
+    }
+
+    /// A member with such a fault knows it, and the others' failures to reach it are not theirs.
+    private static func failsLogins(_ faults: [ReadinessFault]?) -> Bool {
+        faults?.contains { $0.isOf(.login) || $0.isOf(.tls) || $0.barsClients == true } ?? false
+    }
+
+    /// The last round's failures, with those members only that should take a connection now.
+    var failedSources: [FailedSource] {
+        readiness.report?.failedSources.filter { failed in
+            document?.member(failed.member).map(isTriedAsSource) ?? false
+        } ?? []
+    }
+
+    /// Called once in each step, before the rules.
+    mutating func judgeReadiness() {
+        guard let found = readiness.found else { return }
+        let own = found.filter { !$0.isOf(.proxy) || triesProxy }
+        readiness.judged(own + replicationFaults + knownFaults, at: now)
+    }
+
+    /// A connection that fails counts against its target, which could not be that member's primary. It
+    /// counts against the member that opens it if that reaches no other either.
+    private var replicationFaults: [ReadinessFault] {
+        var faults: [ReadinessFault] = []
+        if readiness.report?.workingSources.isEmpty == true, let failed = failedSources.first {
+            faults.append(Node.fault(failed, from: me))
+        }
+        guard isAlive else { return faults }
+        for heard in peers.reports {
+            guard let failed = heard.report.failedSources?.first(where: { $0.member == me }),
+                isReachable(heard.member), document?.member(heard.member) != nil,
+                heard.report.reachesNoSource != true
+            else { continue }
+            return faults + [Node.fault(failed, from: heard.member)]
+        }
+        return faults
+    }
+
+    static func fault(_ failed: FailedSource, from member: MemberID) -> ReadinessFault {
+        ReadinessFault(
+            .replication,
+            "\(member) can't open a replication connection to \(failed.member): \(failed.error)",
+            remedy: "let \(member) reach postgres_port on \(failed.member); the server log there may say more"
+        )
+    }
+
+    /// What other probes have found, and what would keep the member from taking over.
+    private var knownFaults: [ReadinessFault] {
+        var faults: [ReadinessFault] = []
+        let objection = postgres.state == .standby ? postgresObjection : nil
+        if let why = hang ?? objection, !why.hasPrefix(PostgresReport.keptBehind) {
+            faults.append(ReadinessFault(.postgres, why, remedy: "`matriarch explain \(me)`"))
+        }
+        if let unwrittenReason {
+            let remedy = "make room in state_directory, or make it writable"
+            faults.append(ReadinessFault(.state, unwrittenReason, remedy: remedy))
+        }
+        return faults
+    }
+
+    func tellReadiness(_ report: inout MemberReport) {
+        report.isProven = view.isWitness || readiness.isProven(at: now)
+        if !readiness.verdict.isEmpty { report.notReady = readiness.verdict }
+        if asksToRestart { report.asksToRestart = true }
+        let failed = failedSources
+        guard !failed.isEmpty else { return }
+        report.failedSources = failed
+        if readiness.report?.workingSources.isEmpty == true { report.reachesNoSource = true }
+    }
+
+    /// By the member's last report. A member counts as ready here until a proof has failed.
+    func grade(of member: MemberID) -> Readiness.Grade {
+        member == me ? readiness.grade : Readiness.Grade(report(of: member)?.report.notReady)
+    }
+
+    /// The member's worst fault.
+    func readinessFault(of member: MemberID) -> ReadinessFault? {
+        let faults = member == me ? readiness.verdict : report(of: member)?.report.notReady ?? []
+        return faults.first { $0.barsClients == true } ?? faults.first
+    }
+
+    /// Why no new client gets into the local Postgres; nil when clients do.
+    var clientBar: ReadinessFault? { readiness.verdict.first { $0.barsClients == true } }
+
+    /// Whether the member could stream from `primary`, as far as its proofs tell.
+    func canStream(_ member: MemberID, from primary: MemberID) -> Bool {
+        let failed = member == me ? failedSources : report(of: member)?.report.failedSources ?? []
+        let faults = primary == me ? readiness.verdict : report(of: primary)?.report.notReady
+        return !failed.contains { $0.member == primary }
+            && faults?.contains { $0.isOf(.tls) && $0.barsClients == true } != true
+    }
+
+    /// Raises an alarm for each check that begins to fail, once that has lasted. A fault that the agent is
+    /// about to mend, and that keeps no client out, is routine for longer.
+    mutating func watchReadiness() {
+        guard readiness.isProven(at: now) else { return }
+        // Those of other probes have their own alarms.
+        let faults = readiness.verdict.filter { !$0.isOf(.postgres) && !$0.isOf(.state) }
+        if faults.isEmpty {
+            if readiness.alarmed.isEmpty { return }
+            readiness.alarmRaised(for: [])
+            return record(.readyAgain, .notice, "\(me) is ready again")
+        }
+        let delay: Duration = clientBar != nil ? .zero : readiness.isMendable ? .seconds(60) : .seconds(5)
+        guard readiness.hasBeenFaulty(for: delay, at: now) else { return }
+        for fault in faults where !readiness.alarmed.contains(fault.check) {
+            readiness.alarmRaised(for: readiness.alarmed + [fault.check])
+            record(.notReady, .alarm, "\(me) is not ready: \(fault.reason); \(fault.remedy)")
+        }
+    }
+}

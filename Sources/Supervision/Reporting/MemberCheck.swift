@@ -1,0 +1,106 @@
+public import Consensus
+
+/// One line of `matriarch checks`. The keys are those of its JSON, and of the answer between agents.
+public struct MemberCheck: Hashable, Codable, Sendable {
+    public var node: String
+    /// One of `Checks.Name`, or `readiness`.
+    public var group: String
+    public var name: String
+    public var isPassing: Bool
+    /// What was found, or why the check fails.
+    public var text: String
+    public var remedy: String?
+    /// How long ago the check was made.
+    public var ageMilliseconds: Int64 = 0
+
+    public static let readiness = "readiness"
+
+    private enum CodingKeys: String, CodingKey {
+        case node = "node"
+        case group = "group"
+        case name = "name"
+        case isPassing = "passing"
+        case text = "text"
+        case remedy = "remedy"
+        case ageMilliseconds = "age_ms"
+    }
+
+    public init(node: String, group: String, name: String, isPassing: Bool, text: String) {
+        (self.node, self.group, self.name) = (node, group, name)
+        (self.isPassing, self.text) = (isPassing, text)
+    }
+
+    public init(node: String, _ fault: ReadinessFault) {
+        self.init(node: node, group: Self.readiness, name: fault.check, isPassing: false, text: fault.reason)
+        remedy = fault.remedy
+    }
+}
+
+extension Node {
+    /// Every check of this member.
+    public func checkList(at now: Instant) -> [MemberCheck] {
+        let checks = checks
+        func listed(_ lines: [CheckLine], as group: Checks.Name, since: Instant?) -> [MemberCheck] {
+            let list = lines.map {
+                MemberCheck(
+                    node: me.name, group: group.rawValue, name: $0.name, isPassing: $0.isPassing,
+                    text: $0.text)
+            }
+            return aged(list, since: since, at: now)
+        }
+        return listed(checks.postgres(at: now), as: .pg, since: health.sample?.takenAt)
+            + listed(checks.machine(at: now), as: .vm, since: health.sample?.takenAt)
+            + listed([checks.role(at: now)], as: .role, since: nil)
+            + aged(readinessList, since: readiness.report?.takenAt, at: now)
+    }
+
+    private var readinessList: [MemberCheck] {
+        var faults = ownReport().readinessFaults(of: me)
+        faults += failedSources.map { Node.fault($0, from: me) }.filter { !faults.contains($0) }
+        let passed = (readiness.report?.passed ?? []).filter { line in
+            !faults.contains { $0.isOf(line.check) }
+        }
+        return passed.map {
+            MemberCheck(
+                node: me.name, group: MemberCheck.readiness, name: $0.check.rawValue, isPassing: true,
+                text: $0.text)
+        } + faults.map { MemberCheck(node: me.name, $0) }
+    }
+
+    private func aged(_ list: [MemberCheck], since: Instant?, at now: Instant) -> [MemberCheck] {
+        list.map { check in
+            var check = check
+            check.ageMilliseconds = since.map { max(0, (now - $0).milliseconds) } ?? 0
+            return check
+        }
+    }
+}
+
+extension MemberReport {
+    /// The member's verdict as the status shows it: a member that does not do its work, or whose Postgres has
+    /// not been tried, is not ready either.
+    func readinessFaults(of member: MemberID) -> [ReadinessFault] {
+        var faults = notReady ?? []
+        for index in faults.indices { (faults[index].barsClients, faults[index].restartMends) = (nil, nil) }
+        let detail = reason.map { ": \($0)" } ?? ""
+        if state != .started || !serving {
+            let duty = role == .replica ? "streaming" : "serving"
+            let what = state != .started ? "in state \(state.rawValue)" : "not \(duty)"
+            let remedy = "`matriarch explain \(member)`"
+            faults.append(ReadinessFault(.role, "\(member) is \(what)\(detail)", remedy: remedy))
+        } else if isProven == false {
+            let reason = "the readiness of \(member) has not been tried since Postgres or the agent started"
+            faults.append(ReadinessFault(.pending, reason, remedy: "`matriarch checks \(member) --now`"))
+        }
+        return faults
+    }
+}
+
+extension StatusReport.Line {
+    /// The faults that say more than the member's state and reason do.
+    public var failedProofs: [ReadinessFault] {
+        notReady.filter { fault in
+            ![.agent, .role, .pending].contains(where: fault.isOf) && fault.reason != reason
+        }
+    }
+}

@@ -1,0 +1,20 @@
+import Supervision
+
+/// `matriarch checks` for people: a line for each check, and below it the remedy of one that fails.
+struct ChecksView {
+    let checks: [MemberCheck]
+    let screen: Screen
+
+    var lines: [String] {
+        let rows = checks.map { check in
+            let result = check.isPassing ? screen.paint("passing", .good) : screen.paint("failing", .bad)
+            return [check.node, check.group, check.name, result, StatusView.age(check.ageMilliseconds), ""]
+        }
+        let table = TextTable.lines([["NODE", "GROUP", "CHECK", "RESULT", "AGE", "OUTPUT"]] + rows)
+        return [table[0]]
+            + zip(table.dropFirst(), checks).flatMap { row, check in
+                screen.hang(check.text, behind: row)
+                    + (check.remedy.map { screen.hang($0, behind: "  → ") } ?? [])
+            }
+    }
+}

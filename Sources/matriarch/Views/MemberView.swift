@@ -1,0 +1,29 @@
+import Supervision
+
+/// `matriarch status NODE` for people: all that the status has of one member, a fact on a line.
+struct MemberView {
+    let member: StatusReport.Line
+    let status: StatusView
+
+    var lines: [String] {
+        func list(_ names: [String]) -> String? { names.isEmpty ? nil : names.joined(separator: ", ") }
+        let facts: [(String, String?)] = [
+            ("Member", "\(member.name) of cluster \(status.report.cluster)"), ("State", status.state(member)),
+            ("Role", status.role(member)), ("Ready", member.notReady.isEmpty ? "yes" : "no"),
+            ("Checks", "\(member.checks.total) total, \(member.checks.passing) passing"),
+            ("Region", member.region), ("Address", "\(member.address), port \(member.postgresPort)"),
+            ("Votes", member.voter ? "yes" : "no"), ("Tags", list(member.tags)),
+            ("Upstream", member.upstream),
+            ("Sync state", member.role == .replica ? status.syncState(member) : nil),
+            ("Timeline", member.timeline.map(String.init)), ("LSN", member.lsn.map { "\($0)" }),
+            ("Lag", member.lagBytes == nil ? nil : status.lag(member)),
+            ("Fullest disk", member.diskPercent.map { "\($0)%" }),
+            ("Free for WAL", member.walFreeBytes.map { "\($0 >> 20) MB" }), ("PostgreSQL", member.version),
+            ("matriarchd", member.agentVersion), ("Created", member.created),
+            ("Updated", status.updated(member)),
+        ]
+        let remarks = status.remarks(member)
+        return TextTable.lines(facts.compactMap { name, value in value.map { [name, $0] } })
+            + (remarks.isEmpty ? [] : [""] + remarks)
+    }
+}

@@ -1,0 +1,94 @@
+import Config
+import Consensus
+import Control
+import Supervision
+
+/// `matriarch checks`: collects every check from the members themselves.
+final class ChecksHandler {
+    /// What a member does before it answers. The raw value travels in the question.
+    private enum Depth: String {
+        case known = "known"
+        /// One usual round of the readiness probe, for `status --check`.
+        case round = "round"
+        case thorough = "thorough"
+    }
+
+    private let node: any NodeView
+    private let peers: PeerQuestions
+    /// Nil on a witness.
+    var watch: ReadinessWatch?
+
+    init(node: any NodeView, peers: PeerQuestions) { (self.node, self.peers) = (node, peers) }
+
+    func take(_ call: ControlCall) {
+        let all = node.status().members
+        let members = all.filter { $0.name == call.arguments["node"] ?? $0.name }
+        if let name = call.arguments["node"], members.isEmpty {
+            let names = all.map(\.name).joined(separator: ", ")
+            return call.fail(.refused, "\(name) is not a member; the members are \(names)")
+        }
+        let depth: Depth =
+            call.arguments["now"] != nil ? .thorough : call.arguments["round"] != nil ? .round : .known
+        let me = node.configuration.nodeName
+        var lists: [String: [MemberCheck]] = [:]
+        var open = 2
+        let conclude = {
+            open -= 1
+            guard open == 0 else { return }
+            call.reply(
+                members.isEmpty ? lists[me] ?? [] : members.flatMap { lists[$0.name] ?? Self.unasked($0) })
+        }
+        own(members.contains { $0.name == me } ? depth : .known) { list in
+            lists[me] = list
+            conclude()
+        }
+        let asked = members.filter { $0.reachable && !Self.isTooOld($0) }.map { MemberID($0.name) }
+        let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
+        peers.ask(.checks, about: depth.rawValue, only: asked, within: timeout) { answers, _ in
+            for (member, list) in PeerQuestions.Answer.decoded(answers, as: [MemberCheck].self).values {
+                lists[member.name] = list
+            }
+            conclude()
+        }
+    }
+
+    func answerPeer(_ depth: String, _ reply: @escaping ([MemberCheck]) -> Void) {
+        own(Depth(rawValue: depth) ?? .known, reply)
+    }
+
+    private func own(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {
+        guard depth != .known, let watch else { return done(node.checkList()) }
+        watch.prove(thoroughly: depth == .thorough) { [node] isTried in
+            let (list, me) = (node.checkList(), node.configuration.nodeName)
+            let isFailing = list.contains { $0.group == MemberCheck.readiness && !$0.isPassing }
+            let fault = ReadinessFault(
+                .pending,
+                "\(me) could not try its readiness now: Postgres is being changed, or does not answer",
+                remedy: "`matriarch explain \(me)`, and try again")
+            done(isTried || isFailing ? list : list + [MemberCheck(node: me, fault)])
+        }
+    }
+
+    /// Its agent ignores the question.
+    private static func isTooOld(_ member: StatusReport.Line) -> Bool {
+        ["0.2.", "0.3."].contains { member.agentVersion?.hasPrefix($0) == true }
+    }
+
+    /// What the status says of a member that has given no list.
+    private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
+        guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
+        guard isTooOld(member) else {
+            let fault = ReadinessFault(
+                .agent, "the agent on \(member.name) gave no answer that can be read",
+                remedy: "on \(member.name): `matriarch checks \(member.name)`")
+            return [MemberCheck(node: member.name, fault)]
+        }
+        return Checks.Name.allCases.map(\.rawValue).map { name in
+            MemberCheck(
+                node: member.name, group: name, name: name, isPassing: !member.checks.failing.contains(name),
+                text:
+                    "matriarchd \(member.agentVersion ?? "") gives no details, and does not try its readiness"
+            )
+        }
+    }
+}
