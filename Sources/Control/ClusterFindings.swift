@@ -91,8 +91,8 @@ extension StatusReport {
                         + "matriarch member remove \(member.name)")
             ]
         }
-        var found = member.failedProofs.map { fault in
-            finding(.alarm, "readiness", "not ready: \(fault.reason)", fault.remedy)
+        var found = member.failedProofs.map {
+            Finding.notReady($0.reason, remedy: $0.remedy, node: member.name)
         }
         let isKeptBehind = member.reason?.hasPrefix(PostgresReport.keptBehind) == true
         let failing = member.checks.failing
@@ -138,5 +138,11 @@ extension StatusReport.Line {
     public var taggedSource: String? {
         let prefix = "replicatefrom="
         return tags.first { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+    }
+}
+
+extension Finding {
+    public static func notReady(_ reason: String, remedy: String?, node: String) -> Finding {
+        Finding(.alarm, "readiness", "not ready: \(reason)", remedy: remedy, node: node)
     }
 }

@@ -113,14 +113,14 @@ extension RealPostgres {
 }
 
 extension RealPostgres.VersionTests {
-    private static let lastRelease = ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]
+    private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
 
     @Test(
-        "Beside a node of the last release a cancel inside TLS works, or waits while commits are stalled",
-        .enabled(if: lastRelease != nil, "MATRIARCH_PREVIOUS is not set: `make versions` sets it"))
+        "Beside a node of release 0.2 a cancel inside TLS works, or waits while commits are stalled",
+        .enabled(if: oldest != nil, "MATRIARCH_OLDEST is not set: `make versions` sets it"))
     func cancels() throws {
         typealias Cancels = RealPostgres.CancelTests
-        try Cancels.withCluster(previous: Self.lastRelease) { herd, _ in
+        try Cancels.withCluster(previous: Self.oldest) { herd, _ in
             let (old, new) = (herd.nodes[0], herd.nodes[1])
             for primary in [old, new] {
                 if try herd.primary().name != primary.name {

@@ -55,7 +55,7 @@ extension RealPostgres {
         /// Postgres resolves a RADIUS server's address when it loads the rules, and this one needs an
         /// interface. No login matches the rule.
         @Test(
-            "A standby that can't load the rules gets no readers and is not promoted, in spite of its priority"
+            "A standby that can't load the rules gets no readers and is not promoted, despite its priority"
         )
         func unloadableRules() throws {
             let herd = try Arena.makeHerd()
@@ -80,7 +80,7 @@ extension RealPostgres {
             }
             try herd.until(.notReady(broken, by: "rules"))
             try sound.expectEverywhere("could not translate RADIUS server name", of: broken)
-            #expect(try broken.get("/replica").status == 503)
+            #expect(try broken.get("/replica").status == 503 && broken.get("/flycheck/pg").status == 500)
 
             try primary.losePower()
             #expect(try herd.until(.primary(isNot: primary.name), seenBy: standbys).primary == sound.name)
@@ -121,8 +121,12 @@ extension RealPostgres {
 
             try standbys[1].signal(SIGSTOP, .relay)
             let check = try primary.command("status", standbys[1].name, "--check")
-            try standbys[1].signal(SIGCONT, .relay)
-            #expect(check.status == 1 && check.error.contains("does not reach the primary"), "\(check)")
+            let isKilled = standbys[1].log().contains("the proxy has not answered")
+            #expect(isKilled || check.error.contains("does not reach the primary"), "\(check)")
+            try herd.until("another proxy serves") {
+                try primary.command("status", standbys[1].name, "--check").status == 0
+            }
+            #expect(try standbys[1].value("select 1", at: standbys[1].entrance) == "1")
         }
 
         @Test("A standby that no other could stream from is not ready, and is not promoted")

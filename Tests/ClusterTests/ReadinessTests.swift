@@ -33,7 +33,7 @@ extension RealPostgres {
         }
 
         @Test(
-            "A standby that would not start again is reported everywhere and gets no readers, until it is mended"
+            "A standby that would not start again is reported everywhere, and gets no readers"
         )
         func brokenFile() throws {
             let herd = try Arena.wholeHerd()

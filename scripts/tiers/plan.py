@@ -86,7 +86,15 @@ SLOW_CLUSTERS = (
     "^ClusterTests.*/FullDiskTests/troubledStandby",
     "^ClusterTests.*/HangTests/disk",
     "^ClusterTests.*/(DiskLimit|Tuning)Tests/",
+    "/ReadinessFaultTests/",
+    "/RuleChangeTests/(randomRules|frozenAgent)",
+    "^ClusterTests.*/(SecurityAdvice|Replacement|MissingDisk)Tests/",
+    "^ClusterTests.*/AdviceTests/(behind|byTheManual|retries)",
+    "/HarmfulSettingsTests/refused",
+    "/SwitchoverWaitTests/(askedThere|refused)",
 )
+# These run Debian's minor versions, which exist of one major version only.
+MINORS = ("/ReadinessFaultTests/(minorUpdate|libraryAndProxy)",)
 BACKUP_FAULTS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
     "/S3Tests/",
@@ -115,7 +123,7 @@ CLIENTS = (
     "/HookTests/name",
     "/WebTests/(metrics|page)",
 )
-VERSIONS = ("/VersionTests/",)
+VERSIONS = ("/VersionTests/", "/RuleChangeTests/twoVersions")
 FIGURES = ("GuardBenchmark/", "PeersMeasurements/")
 
 CLUSTERS = (
@@ -144,6 +152,7 @@ LONG_SWEEPS = (
     "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
     "^SimulatorTests.(NetworkTrouble|RegionMove)Tests/",
     "SecurityTests/aLossAtAnyMoment",
+    "ReadinessTests/aLossAtAnyMoment",
 )
 SLOW_ON_POSTGRES = ("^PostgresTests.(Archive|OwnFile|WALPlace)Tests/",)
 FROM_15_ON = ("ArchiveTests/whatTwoPrimariesLeftIsArchivedByALibrary",)
@@ -242,7 +251,10 @@ clusters = Stage(
 )
 story = Stage("story", tests=STORY, after=ALL_BUILT)
 slow_clusters = Stage(
-    "slow clusters", tests=SLOW_CLUSTERS, without=CLIENTS + REGIONS, after=ALL_BUILT
+    "slow clusters",
+    tests=SLOW_CLUSTERS,
+    without=CLIENTS + REGIONS + MINORS,
+    after=ALL_BUILT,
 )
 failover_slots = Stage("failover slots", tests=FAILOVER_SLOTS, after=ALL_BUILT)
 mischief = Stage("mischief", tests=EACH_MISCHIEF, after=ALL_BUILT)
@@ -286,6 +298,7 @@ LONG = {
     "clusters": [
         regions,
         slow_clusters,
+        Stage("minor versions", tests=MINORS, after=(*ALL_BUILT, "fetch minors")),
         Stage("slow on Postgres", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
     ],
     "clients": [
@@ -335,6 +348,13 @@ LONG = {
     "seeds": [
         replace(
             nemesis("fresh nemesis", minutes=10, seed=SEED), variables={"ON_DISK": "1"}
+        ),
+        nemesis(
+            "operated nemesis",
+            minutes=10,
+            seed=SEED + 2,
+            flags="--operator",
+            after=(*ALL_BUILT, "fetch minors", "fetch 18"),
         ),
         simulator("fresh simulator seeds", first=SEED, count=500),
         Stage("sweeps", tests=LONG_SWEEPS, after=TESTS_BUILT, share=COMPUTES),

@@ -31,6 +31,7 @@ final class Worker: @unchecked Sendable {
     private var obstacle = ""
     /// The primary is named but refuses or does not answer: one session at a time tries, the rest wait.
     private(set) var isFailing = false
+    private var failingSince: Int64 = 0
     private(set) var sessions: [UInt64: Session] = [:]
     private var nextID: UInt64 = 0
     /// Held sessions in the order of their coming; some may have ended since.
@@ -221,7 +222,12 @@ final class Worker: @unchecked Sendable {
     }
 
     func connectFailed(_ error: String) {
-        connectComplaint.say("a server cannot be reached", [("error", error)])
+        // In a switchover the proxies learn of the new primary a moment apart.
+        let now = BootClock.now()
+        if !isFailing { failingSince = now }
+        if now - failingSince >= 500_000_000 {
+            connectComplaint.say("a server cannot be reached", [("error", error)])
+        }
         (isFailing, obstacle) = (true, error)
         armRetry()
     }

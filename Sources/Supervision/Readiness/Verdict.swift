@@ -10,6 +10,12 @@ extension Node {
             jobs.background?.order.kind != .configure, document.switchover == nil,
             !document.isUpgradeUndecided
         else { return nil }
+        // A command that has changed a setting is over before the primary has applied it.
+        if isOpen, managedConfiguration(asPrimary: true) != postgres.applied,
+            jobs.failure(of: .configure) == nil
+        {
+            return nil
+        }
         func upstream(_ source: Member) -> Upstream {
             document.upstream(for: mine, named: mine.joiningName, from: source, on: 0)
         }

@@ -56,6 +56,8 @@ public struct Checks: Hashable, Sendable {
     public var sample: CheckSample?
     /// Set while applications' writes are refused for lack of disk space.
     public var fullDisk: FullDisk?
+    /// Why no new client gets in, by the readiness probe.
+    public var loginFailure: String?
 
     public init() {}
 
@@ -95,7 +97,9 @@ public struct Checks: Hashable, Sendable {
         case .none:
             let why = reason ?? "Postgres does not run, or does not answer"
             return [CheckLine("postgres", "failed to connect with local node: \(why)", isPassing: false)]
-        case .replica: return [CheckLine("transactions", "readonly"), replication] + sampled
+        case .replica:
+            let line = CheckLine("transactions", loginFailure ?? "readonly", isPassing: loginFailure == nil)
+            return [line, replication] + sampled
         case .primary:
             return [transactions(at: now)] + sampled + [locks] + (fresh(at: now)?.capacity.map { [$0] } ?? [])
         }
@@ -137,7 +141,7 @@ extension Node {
         if isStreaming { checks.upstream = postgres.report?.streamingFrom.map(Node.host) ?? "the primary" }
         checks.reason = graveError ?? healthWarning ?? writesStandStill ?? decision.reason
         checks.sample = health.sample
-        checks.fullDisk = document?.fullDisk
+        (checks.fullDisk, checks.loginFailure) = (document?.fullDisk, clientBar?.reason)
         return checks
     }
 

@@ -198,8 +198,8 @@ extension Node {
             let instead = others.isEmpty ? "" : " (\(Node.either(others)), if it has more WAL by then)"
             let fault = readinessFault(of: successors[0]).map { ", although it is not ready (\($0.reason))" }
             loss.text =
-                "\(successors[0]) takes over\(instead)\(fault ?? ""), \(document.durability.priceOfFailover); after that "
-                + then
+                "\(successors[0]) takes over\(instead)\(fault ?? ""), "
+                + "\(document.durability.priceOfFailover); after that \(then)"
         case .stops(let reason):
             loss.outcome = .writesStop
             loss.bearsAnother = false

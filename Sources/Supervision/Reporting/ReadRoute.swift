@@ -5,8 +5,9 @@ extension Node {
     /// when none is healthy and at most `maximumLag` bytes behind the last known position of a primary.
     ///
     /// Within a region, ready standbys come first, and then streaming ones: on a quiet database a
-    /// disconnected one stays within the limit for hours. That does not hold across regions, because during a failover only the standbys
-    /// behind a remote relay stream. Nodes spread over standbys at the same distance.
+    /// disconnected one stays within the limit for hours. That does not hold across regions, because during
+    /// a failover only the standbys behind a remote relay stream. Nodes spread over standbys at the same
+    /// distance.
     public func standbyForReads(within maximumLag: UInt64) -> Member? {
         let able = document?.members.compactMap { member in
             readableReport(of: member, within: maximumLag).map { (member, distance(to: member, $0)) }

@@ -29,13 +29,32 @@ final class ChecksHandler {
         }
         let depth: Depth =
             call.arguments["now"] != nil ? .thorough : call.arguments["round"] != nil ? .round : .known
+        collect(from: members, depth) { call.reply($0) }
+    }
+
+    /// What a new round finds on all members, for `doctor`.
+    func findings(_ done: @escaping ([Finding]) -> Void) {
+        collect(from: node.status().members, .round) { checks in
+            // The status tells of a member that is away or does not do its work.
+            let told: [ReadinessCheck] = [.agent, .role, .pending, .postgres, .state]
+            let failing = checks.filter { check in
+                check.group == MemberCheck.readiness && !check.isPassing
+                    && !told.contains { $0.rawValue == check.name }
+            }
+            done(failing.map { Finding.notReady($0.text, remedy: $0.remedy, node: $0.node) })
+        }
+    }
+
+    private func collect(
+        from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
+    ) {
         let me = node.configuration.nodeName
         var lists: [String: [MemberCheck]] = [:]
         var open = 2
         let conclude = {
             open -= 1
             guard open == 0 else { return }
-            call.reply(
+            done(
                 members.isEmpty ? lists[me] ?? [] : members.flatMap { lists[$0.name] ?? Self.unasked($0) })
         }
         own(members.contains { $0.name == me } ? depth : .known) { list in

@@ -108,8 +108,21 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func doctor(_ call: ControlCall) {
+        var (examined, proven): ([Finding]?, [Finding]?)
+        let conclude = {
+            guard let examined, let proven else { return }
+            let new = proven.filter { !examined.contains($0) }
+            call.reply(examined.filter { new.isEmpty || $0.severity != .ok || $0.subject != "cluster" } + new)
+        }
+        helpers.checks.findings { findings in
+            proven = findings
+            conclude()
+        }
         helpers.inquiries.settings { [weak self] settings in
-            self?.helpers.doctor.examineCluster { call.reply($0 + settings.findings) }
+            self?.helpers.doctor.examineCluster { findings in
+                examined = findings + settings.findings
+                conclude()
+            }
         }
     }
 

@@ -67,11 +67,7 @@ final class Doctor {
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
         }
         let secret: @Sendable () -> [Finding] = { [document = node.document] in
-            SecretFiles(configuration).findings(document, node: name, members: lines) {
-                NextStart.objection(at: configuration.postgresInstance).map {
-                    "Postgres can't load its files: \($0)"
-                }
-            }
+            SecretFiles(configuration).findings(document, node: name, members: lines)
         }
         do {
             try worker.submit(

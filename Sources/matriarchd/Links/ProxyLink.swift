@@ -40,6 +40,9 @@ final class ProxyLink {
     /// How many answers in a row were without the address in use.
     private var misses: [String: Int] = [:]
     private static let mostMisses = 3
+    /// Runs while the proxy owes an answer about its state.
+    private var silence: TimerID?
+    private static let hangSeconds = 10
     var hops: HopPlanner?
     /// Answers what the proxy wants to know of the primary.
     var onQuestion: ((ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void)?
@@ -75,6 +78,7 @@ final class ProxyLink {
 
     private func connected() {
         pause = ProxyLink.shortestPause
+        if let timer = silence.take() { loop.cancel(timer) }
         if let recheck { loop.cancel(recheck) }
         recheck = nil
         guard !isRenewed, let process = client?.proxyProcess else { return }
@@ -232,6 +236,24 @@ final class ProxyLink {
 
     func ask(_ answer: @escaping (ProxyState?) -> Void) {
         guard let client else { return answer(nil) }
-        client.askState(answer)
+        if silence == nil { awaitAnswer(seconds: ProxyLink.hangSeconds) }
+        client.askState { [weak self] state in
+            if state != nil, let self, let timer = silence.take() { loop.cancel(timer) }
+            answer(state)
+        }
+    }
+
+    /// Kills a proxy that hangs, so that it is started again. It stalls its clients, and beside the primary
+    /// all clients whose address the rules need. The seconds are counted one by one, since a machine that
+    /// stood still has not seen the proxy be silent.
+    private func awaitAnswer(seconds: Int) {
+        silence = loop.at(BootClock.now() + 1_000_000_000) { [weak self] in
+            guard let self else { return }
+            silence = nil
+            guard !isLeaving, let process = client?.proxyProcess else { return }
+            guard seconds <= 1 else { return awaitAnswer(seconds: seconds - 1) }
+            Log.warning("the proxy has not answered for \(ProxyLink.hangSeconds) s, and is killed")
+            kill(process, SIGKILL)
+        }
     }
 }

@@ -70,11 +70,7 @@ struct SecretFiles: Sendable {
     }
 
     /// What `doctor` says of the rotated secret on the node of this name.
-    ///
-    /// - Parameter failure: why this node's Postgres can't load its files.
-    func findings(
-        _ document: ClusterDocument?, node: String, members: [StatusReport.Line], failure: () -> String?
-    ) -> [Finding] {
+    func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.Line]) -> [Finding] {
         guard let security = document?.security, let rotated = security.secret else { return [] }
         var findings: [Finding] = []
         if let found = try? ClusterSecret.load(configured), found.hexadecimal != rotated.current,
@@ -87,12 +83,14 @@ struct SecretFiles: Sendable {
                         + "member needs that file",
                     remedy: "there: cp \(copy) \(configured)"))
         }
-        // A member that is there speaks for itself, since only it can try its Postgres.
+        // A member that is there speaks for itself.
         let isPrimary = document?.primaryMember?.name == node
         for member in members where security.behind.contains(MemberID(member.name)) {
             let text = "the former secret is still accepted in the name of \(member.name)"
             if member.name == node {
-                let cause = failure() ?? member.reason ?? "it has not put the new keys into force yet"
+                let cause =
+                    member.failedProofs.first?.reason ?? member.reason
+                    ?? "it has not put the new keys into force yet"
                 let remedy = "mend that, and it catches up by itself; see matriarch explain \(node)"
                 findings.append(Finding(.warning, "secret", "\(text): \(cause)", remedy: remedy))
             } else if isPrimary, !member.reachable {

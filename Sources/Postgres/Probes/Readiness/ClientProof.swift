@@ -33,7 +33,7 @@ struct ClientProof {
                 error.message.contains($0)
             }
             isOwnAddressBarred = isUnreachable || error.kind == .timedOut || error.state?.code == "28000"
-            // The agent's own session has just begun, so this bars the role or the network, and not all clients.
+            // The agent's own session has just begun, so this may bar only the role.
             if !isOwnAddressBarred, error.state?.category != "57" {
                 faults.append(Self.fault(of: error, own.member, isCertain: false))
             }
@@ -146,7 +146,7 @@ struct ClientProof {
             ReadinessFault(
                 .rules, failure,
                 remedy:
-                    "change that rule with `matriarch access set`, or install on \(plan.own.member) what it needs",
+                    "change that rule (`matriarch access set`), or give \(plan.own.member) what it needs",
                 barsClients: true,
                 restartMends: rules.map { TrialServer(instance).load($0) == .loaded } ?? false))
     }
