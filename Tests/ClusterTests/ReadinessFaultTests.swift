@@ -109,6 +109,29 @@ extension RealPostgres {
             #expect(check.status == 1 && check.error.contains("postgresql.auto.conf"), "\(check)")
         }
 
+        /// The passphrase is withheld from a trial server, which its directory tells from the real one.
+        @Test("An error that only a trial server has is no fault", .requiresTools("openssl"))
+        func disprovedObjection() throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["tls": "off"])
+            try herd.start()
+            let node = try herd.primary()
+            let (key, certificate) = (node.dataDirectory + "/server.key", node.dataDirectory + "/server.crt")
+            try Tool.run(
+                herd.machine.asPostgres + [
+                    "openssl", "req", "-x509", "-subj", "/CN=db", "-passout", "pass:word",
+                ]
+                    + ["-keyout", key, "-out", certificate])
+            let command = "readlink /proc/$PPID/cwd | grep -q trial || echo word"
+            try node.rewrite("postgresql.auto.conf") {
+                $0 + "ssl = on\nssl_passphrase_command = '\(command)'\n"
+            }
+            try herd.until(.notReady(node, by: "start"))
+            try node.order("restart")
+            try herd.untilCheckPasses()
+            try node.rewrite("postgresql.auto.conf") { $0 + "work_mem = much\n" }
+            try herd.until(.notReady(node, by: "start"))
+        }
+
         @Test("A standby without an extension's library is not ready; nor is a member whose proxy hangs")
         func libraryAndProxy() throws {
             let herd = try herdWithOwnPostgres()

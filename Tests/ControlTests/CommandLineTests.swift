@@ -68,8 +68,8 @@ struct ArgumentParserTests {
             ["member", "remove", "--node", "pg2"],
             "--node: 'member remove' has no such flag\nsee: matriarch member remove --help"
         ),
-        (["status", "pg1"], "'pg1' is more than 'status' takes\nsee: matriarch status --help"),
-        (["status", "--", "--json"], "'--json' is more than 'status' takes\nsee: matriarch status --help"),
+        (["status", "pg1", "pg2"], "'pg2' is more than 'status' takes\nsee: matriarch status --help"),
+        (["doctor", "--", "--json"], "'--json' is more than 'doctor' takes\nsee: matriarch doctor --help"),
         (["status", "--to", "pg2"], "--to: 'status' has no such flag\nsee: matriarch status --help"),
         (["status", "--too", "pg2"], "--too: 'status' has no such flag\nsee: matriarch status --help"),
         (["failover", "--to"], "--to: a value is missing"),

@@ -112,6 +112,20 @@ struct InstallationTests {
         #expect(try machines.map { try $0.property("MainPID", of: "matriarchd") } == agents)
     }
 
+    /// `checks` exits with 1 on a busy machine, by the check of its load.
+    @Test("Every proof of readiness passes inside the units' sandbox")
+    func readiness() throws {
+        let machine = try herd().machines[0]
+        var told = ""
+        for line in try Manual.blocks("readiness", "Readiness").flatMap({ $0.split(separator: "\n") }) {
+            told += try machine.attempt(String(line)).output
+        }
+        for name in ["login", "tls", "libraries", "programs", "start", "space", "proxy", "replication"] {
+            #expect(told.contains(try Regex("pg3 +readiness +\(name) +passing")), "\(told)")
+        }
+        #expect(told.contains(#/Ready +yes/#), "\(told)")
+    }
+
     @Test("The journal finds events by their fields")
     func journal() throws {
         #expect(try herd().primary().type("journalctl --quiet MATRIARCH_EVENT=open") != "")

@@ -18,6 +18,7 @@ enum Manual {
             "Test a restore",
         ],
         "parameters": ["Set a parameter on all members"],
+        "readiness": ["Readiness"],
         "services": ["Changing settings"],
         "databases": ["An application", "Other users and databases"],
         "switchover": ["By command", "By signal"],

@@ -43,7 +43,13 @@ public enum Processes {
     static func head(of marks: Marks, running program: String) -> Entry? {
         let those = belonging(to: marks).filter { executable($0.pid).hasSuffix("/" + program) }
         let parents = Set(those.map(\.pid))
-        return those.first { !parents.contains($0.parent) }
+        // A trial server of the agent is a postmaster too.
+        return those.first { !parents.contains($0.parent) && !isTrialServer($0) }
+    }
+
+    private static func isTrialServer(_ process: Entry) -> Bool {
+        let words = ProcessTable.arguments(process.pid) ?? []
+        return words.contains { $0.contains("/trial.") || $0 == "--version" }
     }
 
     /// Whether that very process is still there (dead ones that nobody has reaped are not).

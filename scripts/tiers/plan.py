@@ -273,7 +273,9 @@ TEST = [
     replace(
         package,
         name="install",
-        tests=("InstallationTests/(install|hardening|doctor|journal|security|power)",),
+        tests=(
+            "InstallationTests/(install|hardening|doctor|readiness|journal|security|power)",
+        ),
     ),
     clusters,
     on_major(18, story),

@@ -8,6 +8,8 @@ struct StartProof {
     /// For what no stamp shows, such as a system library that Postgres needs.
     private static let interval = Duration.seconds(900)
     private static let intervalWhileFailing = Duration.seconds(20)
+    /// For so long a start that has succeeded says more than a trial.
+    private static let freshness = Duration.seconds(60)
 
     private var stamps: [String: Files.Stamp?] = [:]
     private var settings: [ServerFacts.Setting] = []
@@ -35,7 +37,7 @@ struct StartProof {
                 Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
             self.settings = settings
-            outcome = Result { try DryStart(TrialServer(instance)).failure() }
+            outcome = Result { try objection(at: instance) }
             installed = try? instance.run("postgres", ["--version"], limit: 10).trimmingBlanks
             dueAt = Deadline.after(fault(on: member) == nil ? Self.interval : Self.intervalWhileFailing)
         }
@@ -53,6 +55,28 @@ struct StartProof {
             otherwise: "the installed PostgreSQL \(running) runs")
     }
 
+    /// A trial server is small and runs in the agent's sandbox, so it may fail where Postgres does not. An
+    /// error that it has with the files of a start that has just succeeded is recorded, and does not count.
+    private func objection(at instance: PostgresInstance) throws -> String? {
+        guard let failure = try DryStart(TrialServer(instance)).failure() else { return nil }
+        let record = instance.runtimeDirectory + "/disproved-objection"
+        if hasJustStartedWithTheseFiles(instance) { try Files.replace(record, failure) }
+        return (try? Files.readText(record)) == failure ? nil : failure
+    }
+
+    private func hasJustStartedWithTheseFiles(_ instance: PostgresInstance) -> Bool {
+        // Each postmaster writes this file at its start. Its start time is in hundredths of a second.
+        guard let start = Files.stamp(instance.data("postmaster.opts")),
+            let postmaster = Postmaster.find(instance),
+            BootClock.now() - Int64(clamping: postmaster.entry.startTime) * 10_000_000
+                < Self.freshness.nanoseconds
+        else { return false }
+        let rules = [AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
+        return stamps.allSatisfy { path, stamp in
+            rules.contains(path) || stamp.map { $0.changed <= start.changed } ?? false
+        }
+    }
+
     private func fault(on member: MemberID) -> ReadinessFault? {
         switch outcome {
         case .success(let objection):
@@ -68,12 +92,14 @@ struct StartProof {
     /// The files that a start reads, and the directories in which a new one would count.
     private static func paths(_ settings: [ServerFacts.Setting], at instance: PostgresInstance) -> [String] {
         let sources = settings.map(\.origin).filter { !$0.isEmpty }
-        let directories = sources.map(Files.directory).filter { $0 != instance.dataDirectory }
+        let busy = [instance.dataDirectory, instance.runtimeDirectory]
+        let directories = sources.map(Files.directory).filter { !busy.contains($0) }
         let named = settings.filter {
             $0.name.hasPrefix("ssl_") && ($0.name.hasSuffix("_file") || $0.name.hasSuffix("_dir"))
         }
         .map(\.value).filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? $0 : instance.data($0) }
         let usual = ["postgresql.conf", "postgresql.auto.conf", ClusterSettingsFile.name].map(instance.data)
+            .filter(Files.exists)
         return sources + directories + named + usual
             + [instance.program("postgres"), AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
     }
