@@ -81,8 +81,12 @@ static SSL *begin_tls(int socket) {
 }
 
 // After an orderly end before the startup packet Postgres logs nothing.
+// TLS 1.3 hides that a record is an alert. A proxy would take so short a first record for a cancel, and hold back the
+// replies of all sessions (TLSOpening.swift). So the alert is padded to the length of a login.
 static void end_tls(SSL *channel) {
+    enum { LOGIN_BYTES = 100 };
     char rest;
+    if (channel) SSL_set_block_padding(channel, LOGIN_BYTES);
     if (channel && SSL_shutdown(channel) == 0) SSL_read(channel, &rest, 1);
     SSL_free(channel);
     ERR_clear_error();

@@ -124,7 +124,8 @@ extension RealPostgres {
             }
             try old.order("switchover")
             try herd.until(.primary(isNot: old.name), within: Arena.patience)
-            #expect(load.wait(until: BootClock.now() + 90_000_000_000) == .status(0))
+            let exit = load.wait(until: BootClock.now() + 90_000_000_000)
+            #expect(exit == .status(0), "\(load.captured(.error))\(beside.log())\(old.log())")
             let report = load.captured(.output)
             // The pgbench of 14 counts no failures: any error aborts its client, and it exits with 2.
             let hasNoFailure = ChosenPostgres.major == 14 || report.contains("failed transactions: 0 ")
