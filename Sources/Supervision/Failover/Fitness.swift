@@ -14,6 +14,27 @@ struct Merit: Comparable {
     }
 }
 
+/// How those reasons of `unfitToTakeOver` begin that end by themselves. Members of every release report them
+/// as text, so these words are part of the protocol.
+enum TemporaryUnfitness: String, CaseIterable {
+    case noCluster = "no cluster yet"
+    case noMember = "not a member"
+    case otherAddress = "the cluster knows it at"
+    case silentGuard = "the guard does not answer"
+    case interruptedRewind = "a rewind of its data was interrupted"
+    case bootWait = "it has just started"
+
+    static func explains(_ reason: String) -> Bool {
+        let withoutData: [DataState] = [.none, .cloning, .rewinding, .joining]
+        return (allCases.map(\.rawValue) + withoutData.map(\.unfitness)).contains { reason.hasPrefix($0) }
+    }
+}
+
+extension DataState {
+    /// Why a member with such data may not lead.
+    var unfitness: String { "it \(condition)" }
+}
+
 extension Node {
     func merit(of member: MemberID) -> Merit {
         Merit(grade: grade(of: member), writesSoon: !hasMuchToReplay(member))
@@ -42,26 +63,31 @@ extension Node {
 
     /// Like `unfit`, but ignores the region.
     private var unfitAnywhere: String? {
-        guard let document = electoralDocument else { return "no cluster yet" }
-        guard let record = document.member(me), record.instance == instance else { return "not a member" }
+        guard let document = electoralDocument else { return TemporaryUnfitness.noCluster.rawValue }
+        guard let record = document.member(me), record.instance == instance else {
+            return TemporaryUnfitness.noMember.rawValue
+        }
         if record.kind == .witness { return "a witness" }
         // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
         if record.address != settings.member.address, !isOnlyVoter {
-            return "the cluster knows it at \(record.address), it is at \(settings.member.address)"
+            return "\(TemporaryUnfitness.otherAddress.rawValue) \(record.address), "
+                + "it is at \(settings.member.address)"
         }
         if rollback.isRolledBack { return "it was restored to an older state" }
-        if fence.report == nil { return "the guard does not answer" }
+        if fence.report == nil { return TemporaryUnfitness.silentGuard.rawValue }
         if let unusable = postgres.report?.unusable { return unusable }
-        if postgres.report?.isTorn == true, !mustInstall { return "a rewind of its data was interrupted" }
+        if postgres.report?.isTorn == true, !mustInstall {
+            return TemporaryUnfitness.interruptedRewind.rawValue
+        }
         if isStopping { return "it is being stopped" }
         if let healthUnfit { return healthUnfit }
         // A member that leads already needs its state file only for changes.
         if let unwrittenReason, !isLeader { return unwrittenReason }
         if let failedPromotion { return failedPromotion }
         if document.systemIdentifier == nil { return nil }
-        if store.data.state != .valid { return "it \(store.data.state.condition)" }
+        if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return foreign }
         // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
@@ -84,7 +110,8 @@ extension Node {
         if let why = unfitAnywhere ?? upgradeObjection { return why }
         if postgres.state == .standby, let why = postgresObjection { return why }
         return raft.isBootWaiting
-            ? "it has just started and waits for any lease that it granted before to expire" : nil
+            ? "\(TemporaryUnfitness.bootWait.rawValue) and waits for any lease that it granted before to expire"
+            : nil
     }
 
     /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by

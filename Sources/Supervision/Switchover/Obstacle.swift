@@ -39,16 +39,6 @@ struct Obstacle: Sendable {
         return obstacle
     }
 
-    /// Whether a reason of `unfitToTakeOver` ends by itself. Members of every release report it as text only.
-    static func passes(unfit reason: String) -> Bool {
-        let withoutData: [DataState] = [.none, .cloning, .rewinding, .joining]
-        let beginnings = [
-            "it has just started", "the guard does not answer", "no cluster yet", "not a member",
-            "the cluster knows it at", "a rewind of its data was interrupted",
-        ]
-        return (beginnings + withoutData.map { "it \($0.condition)" }).contains { reason.hasPrefix($0) }
-    }
-
     static let all = onRecord + inItsState
 
     /// Obstacles that follow from the document.
@@ -90,7 +80,7 @@ struct Obstacle: Sendable {
             }
             return "\(member.id) can't lead: \(unfit)"
         }.passing { node, member, _ in
-            node.freshReport(of: member.id)?.unfit.map(Obstacle.passes(unfit:)) ?? false
+            node.freshReport(of: member.id)?.unfit.map(TemporaryUnfitness.explains) ?? false
         },
         Obstacle(passes: true) { node, member, document in
             guard let report = node.freshReport(of: member.id), report.dataState != .valid,

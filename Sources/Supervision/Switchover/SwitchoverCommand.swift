@@ -4,10 +4,10 @@ import Consensus
 extension Node {
     mutating func takeSignal(_ request: RequestID) {
         if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
-        let lacksData = store.data.state == .valid ? nil : "it \(store.data.state.condition)"
+        let lacksData = store.data.state == .valid ? nil : store.data.state.unfitness
         if let unfit = unfitToTakeOver ?? lacksData {
             let reason = "\(me) can't take over: \(unfit)"
-            return answer(request, Obstacle.passes(unfit: unfit) ? .tryAgain(reason) : .refused(reason))
+            return answer(request, TemporaryUnfitness.explains(unfit) ? .tryAgain(reason) : .refused(reason))
         }
         ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
     }
