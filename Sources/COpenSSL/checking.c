@@ -5,12 +5,19 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/socket.h>
 
 // SCRAM binds a password to the channel by the hash that the certificate's signature names.
 static int names_a_hash(X509 *certificate) {
     int hash = NID_undef;
     return X509_get_signature_info(certificate, &hash, NULL, NULL, NULL) && hash != NID_undef;
+}
+
+// NULL while the certificate is valid.
+static const char *fault_of_dates(const X509 *certificate) {
+    if (X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0) return "has expired";
+    return X509_cmp_current_time(X509_get0_notBefore(certificate)) > 0 ? "is not valid yet" : NULL;
 }
 
 int certificate_check_files(const char *certificate, const char *key, char *reason, size_t reason_bytes) {
@@ -29,6 +36,8 @@ int certificate_check_files(const char *certificate, const char *key, char *reas
         trouble = PEER_TLS_BAD_KEY;
     } else if (key && X509_check_private_key(SSL_CTX_get0_certificate(context), private) != 1) {
         trouble = PEER_TLS_OTHER_KEY;
+    } else if ((why = fault_of_dates(SSL_CTX_get0_certificate(context)))) {
+        trouble = PEER_TLS_NOT_TRUSTED;
     }
     snprintf(reason, reason_bytes, "%s", why ? why : "OpenSSL can't load it");
     EVP_PKEY_free(private), BIO_free(source), SSL_CTX_free(context);
@@ -104,9 +113,22 @@ int certificate_is_served(int socket, const char *certificate, const char *autho
     return is_served;
 }
 
+// Postgres without TLS and a proxy that refuses both answer 'N'. When the client then sends no more, Postgres closes in
+// silence, and the proxy sends its ErrorResponse: 'E', four bytes of length, and fields that each end in a zero.
+static int is_refused(int socket, char *reason, size_t reason_bytes) {
+    char error[512] = {0};
+    shutdown(socket, SHUT_WR);
+    ssize_t count = recv(socket, error, sizeof error - 1, MSG_WAITALL);
+    if (count <= 0 || error[0] != 'E') return 0;
+    for (ssize_t place = 5; place < count; place += (ssize_t)strlen(error + place) + 1)
+        if (error[place] == 'M') snprintf(reason, reason_bytes, "%s", error + place + 1);
+    return 1;
+}
+
 enum certificate_handshake certificate_shake_hands(int socket, char *reason, size_t reason_bytes) {
     char answer = request_tls(socket);
-    if (answer != 'S') return answer == 'N' ? HANDSHAKE_DECLINED : HANDSHAKE_SILENCE;
+    if (answer == 'N') return is_refused(socket, reason, reason_bytes) ? HANDSHAKE_REFUSED : HANDSHAKE_DECLINED;
+    if (answer != 'S') return HANDSHAKE_SILENCE;
     ERR_clear_error();
     SSL *channel = begin_tls(socket);
     enum certificate_handshake outcome = HANDSHAKE_DONE;
@@ -118,11 +140,7 @@ enum certificate_handshake certificate_shake_hands(int socket, char *reason, siz
         outcome = is_refusal ? HANDSHAKE_FAILED : HANDSHAKE_SILENCE, why = ERR_reason_error_string(ERR_peek_error());
     }
     X509 *shown = channel ? SSL_get0_peer_certificate(channel) : NULL;
-    if (shown && X509_cmp_current_time(X509_get0_notAfter(shown)) < 0) {
-        outcome = HANDSHAKE_OUT_OF_DATE, why = "has expired";
-    } else if (shown && X509_cmp_current_time(X509_get0_notBefore(shown)) > 0) {
-        outcome = HANDSHAKE_OUT_OF_DATE, why = "is not valid yet";
-    }
+    if (shown && (why = fault_of_dates(shown))) outcome = HANDSHAKE_OUT_OF_DATE;
     snprintf(reason, reason_bytes, "%s", why ? why : "OpenSSL gives no reason");
     end_tls(channel);
     return outcome;

@@ -7,6 +7,8 @@ public enum CertificateCheck {
         case key
         /// The key belongs to another certificate.
         case mismatch
+        /// Postgres loads such a certificate, and clients that verify it refuse it.
+        case outOfDate(String)
     }
 
     /// - Parameter key: nil for a key that only Postgres can unlock.
@@ -20,6 +22,7 @@ public enum CertificateCheck {
         case PEER_TLS_SOUND.rawValue: return nil
         case PEER_TLS_BAD_KEY.rawValue: return .key
         case PEER_TLS_OTHER_KEY.rawValue: return .mismatch
+        case PEER_TLS_NOT_TRUSTED.rawValue: return .outOfDate(String(terminated: reason))
         default: return .certificate(reason: String(terminated: reason))
         }
     }
@@ -37,6 +40,8 @@ public enum CertificateCheck {
         case done
         /// The server offers no TLS.
         case declined
+        /// A proxy has no server for the connection, and says why.
+        case refused(String)
         case silence
         case failed(String)
         case outOfDate(String)
@@ -48,6 +53,7 @@ public enum CertificateCheck {
         switch certificate_shake_hands(socket, &reason, reason.count) {
         case HANDSHAKE_DONE: return .done
         case HANDSHAKE_DECLINED: return .declined
+        case HANDSHAKE_REFUSED: return .refused(String(terminated: reason))
         case HANDSHAKE_FAILED: return .failed(String(terminated: reason))
         case HANDSHAKE_OUT_OF_DATE: return .outOfDate(String(terminated: reason))
         default: return .silence

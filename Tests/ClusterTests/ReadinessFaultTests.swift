@@ -152,6 +152,70 @@ extension RealPostgres {
             #expect(try standbys[1].value("select 1", at: standbys[1].entrance) == "1")
         }
 
+        @Test("A member is not ready while one of its databases takes no session")
+        func closedDatabase() throws {
+            let herd = try Arena.makeHerd()
+            let (primary, standbys) = try herd.startUntilReady()
+            let session = try Session(primary.entrance, within: .seconds(10))
+            try session.run("create database shop")
+            func setLocale(_ name: String) throws {
+                try session.run("update pg_database set datctype = '\(name)' where datname = 'shop'")
+            }
+            try setLocale("xx_XX.UTF-8")
+            #expect(try primary.command("status", "--check").status == 1)
+            try herd.until(.notReady(primary, by: "login"))
+            try primary.expectEverywhere("locale is incompatible with operating system", of: primary)
+            try setLocale("C")
+            try herd.untilCheckPasses()
+
+            let (damaged, sound) = (standbys[0], standbys[1])
+            let oid = try #require(try session.value("select oid from pg_database where datname = 'shop'"))
+            try FileManager.default.removeItem(atPath: "\(damaged.dataDirectory)/base/\(oid)/PG_VERSION")
+            #expect(try primary.command("status", "--check").status == 1)
+            try herd.until(.notReady(damaged, by: "login"))
+            try primary.expectEverywhere("is not a valid data directory", of: damaged)
+            #expect(try primary.command("status").output.contains("`matriarch reinit \(damaged.name)`"))
+            try primary.losePower()
+            #expect(try herd.until(.primary(isNot: primary.name), seenBy: standbys).primary == sound.name)
+        }
+
+        @Test("A proxy that refuses its clients makes its member not ready", arguments: ["on", "off"])
+        func refusingProxy(tls: String) throws {
+            let herd = try Arena.makeHerd(settings: ["tls": tls, "proxy_hold_time": "0s"])
+            let (primary, standbys) = try herd.startUntilReady()
+            // The standby's replication connection is open, and the agents talk on another port.
+            let rules = """
+                add table inet wall; add chain inet wall out { type filter hook output priority 0; }; \
+                add rule inet wall out ip daddr \(primary.address) tcp dport { 5432, 5433 } \
+                tcp flags syn reject with tcp reset
+                """
+            try herd.run(["nft", rules], inNetworkOf: standbys[0])
+            #expect((try? standbys[0].value("select 1", at: standbys[0].entrance)) == nil)
+            let check = try primary.command("checks", "--now")
+            #expect(check.output.contains("is refused: the cluster has no writable primary"), "\(check)")
+            try herd.until(.notReady(standbys[0], by: "proxy"))
+            try herd.run(["nft", "delete table inet wall"], inNetworkOf: standbys[0])
+            try herd.untilCheckPasses()
+        }
+
+        @Test("A login at the member's own address that times out is a fault, and is tried again")
+        func ownAddress() throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["tls": "off"])
+            let (node, _) = try herd.startUntilReady()
+            let tried = "a new session at \(node.address), port 5433 begins"
+            #expect(try node.command("checks", "--now").output.contains(tried))
+            let rules = """
+                add table inet wall; add chain inet wall in { type filter hook input priority 0; }; \
+                add rule inet wall in ip daddr \(node.address) tcp dport 5433 drop
+                """
+            try herd.run(["nft", rules], inNetworkOf: node)
+            _ = try node.command("checks", "--now")
+            try herd.until(.notReady(node, by: "login"))
+            try herd.run(["nft", "delete table inet wall"], inNetworkOf: node)
+            try herd.untilCheckPasses()
+            #expect(try node.command("checks", "--now").output.contains(tried))
+        }
+
         @Test("A standby that no other could stream from is not ready, and is not promoted")
         func firewall() throws {
             let herd = try Arena.makeHerd()

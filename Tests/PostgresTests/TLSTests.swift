@@ -173,6 +173,11 @@ import Testing
                 try a.found()
                 let room = try a.operatorsFiles()
                 try a.script("cp db.key open.key; chmod 644 open.key; mkfifo pipe")
+                try a.script(
+                    """
+                    openssl req -new -key db.key -subj /CN=db |
+                        openssl x509 -req -CA ca.crt -CAkey ca.key -days -1 -out old.crt
+                    """)
                 func objection(_ settings: [String: String], _ tls: TLSTrial = TLSTrial()) -> String {
                     let given = settings.map { PostgresSetting($0, $1.replacing("@", with: room + "/")) }
                     return a.postgres.trial(
@@ -186,6 +191,7 @@ import Testing
                 let wrong = [
                     ("ssl_cert_file", "@none", "No such file"), ("ssl_cert_file", "@pipe", "regular file"),
                     ("ssl_cert_file", "@ca.crl", "no usable certificate"),
+                    ("ssl_cert_file", "@old.crt", "has expired"),
                     ("ssl_key_file", "@app.key", "is not the key of"), ("ssl_key_file", "@open.key", "0600"),
                     ("ssl_ca_file", "@db.key", "no certificate"),
                     ("ssl_crl_file", "@db.crt", "no revocation"),

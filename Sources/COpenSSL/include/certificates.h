@@ -34,6 +34,7 @@ int certificate_is_served(int socket, const char *certificate, const char *autho
 enum certificate_handshake {
     HANDSHAKE_SILENCE,
     HANDSHAKE_DECLINED,
+    HANDSHAKE_REFUSED,
     HANDSHAKE_FAILED,
     HANDSHAKE_OUT_OF_DATE,
     HANDSHAKE_DONE,

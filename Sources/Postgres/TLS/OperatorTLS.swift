@@ -76,7 +76,9 @@ struct OperatorTLS {
     private var keyFile: String { path("ssl_key_file") ?? instance.data("server.key") }
 
     /// The certificate and key that Postgres would load by these settings.
-    func pair() throws(Unusable) -> Pair {
+    ///
+    /// - Parameter isNew: the operator is about to put them into use, so the dates count too.
+    func pair(isNew: Bool = false) throws(Unusable) -> Pair {
         let pair = Pair(certificate: path("ssl_cert_file") ?? instance.data("server.crt"), key: keyFile)
         let (certificate, key) = ("ssl_cert_file '\(pair.certificate)'", "ssl_key_file '\(pair.key)'")
         _ = try read("ssl_cert_file", pair.certificate)
@@ -91,6 +93,9 @@ struct OperatorTLS {
         }
         switch CertificateCheck.problem(certificate: pair.certificate, key: isKeyLocked ? nil : pair.key) {
         case nil: return pair
+        case .outOfDate(let reason):
+            guard isNew else { return pair }
+            throw Unusable(description: "\(certificate) \(reason): clients that verify it would not get in")
         case .certificate(let reason):
             throw Unusable(description: "\(certificate) is no usable certificate in PEM form: \(reason)")
         case .key:

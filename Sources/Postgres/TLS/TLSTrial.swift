@@ -38,7 +38,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         do {
             let namesPair = given["ssl_cert_file"] != nil || given["ssl_key_file"] != nil
             let halvesPair = touched.contains("ssl_key_file") && own.namesCertificate
-            if namesPair || halvesPair { _ = try own.pair() }
+            if namesPair || halvesPair { _ = try own.pair(isNew: true) }
             if given["ssl_ca_file"] != nil || given["ssl_crl_file"] != nil { _ = try own.authorities() }
             if given["ssl_dh_params_file"] != nil { try own.checkParametersFile() }
         } catch { return error.description }

@@ -28,7 +28,7 @@ extension Session {
         }
     }
 
-    private func tell(_ refusal: Refusal) {
+    func tell(_ refusal: Refusal) {
         // A socket that has carried nothing yet has room for a sentence.
         guard (try? Sockets.write(client.fd, refusal.bytes)) == .bytes(refusal.bytes.count) else {
             return end()

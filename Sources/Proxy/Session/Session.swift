@@ -182,7 +182,11 @@ final class Session {
         switch try? Sockets.read(client.fd, into: room) {
         case .bytes(let count): received += room[..<count]
         case .wouldBlock: return
-        case .closed, nil: return end()
+        case .closed:
+            // The readiness probe learns in this way who has declined its request for TLS.
+            if case .refusing(let refusal) = stage, received.isEmpty { return tell(refusal) }
+            return end()
+        case nil: return end()
         }
         if received.count >= Limit.handshakeBytes { wantClient([]) }
         examine()

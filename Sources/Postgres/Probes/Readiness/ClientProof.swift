@@ -6,9 +6,17 @@ internal import Supervision
 
 /// Whether a new client gets in and may write: the checks `login`, `tls`, `writes`, `rules` and `proxy`.
 struct ClientProof {
-    /// This machine can't log in at its own address: it is behind a NAT, or pg_hba sees another source. The
-    /// other members' replication connections prove that way then.
-    private var isOwnAddressBarred = false
+    /// Until then the login at the member's own address is left out, since each failure may cost a line in
+    /// the server log: the machine is behind a NAT, or pg_hba sees another source. The other members'
+    /// replication connections prove that way meanwhile.
+    private var ownAddressBarredUntil: Int64 = 0
+    /// From then on no NAT explains a failure to connect.
+    private var hasReachedOwnAddress = false
+
+    private static let barTime = Duration.seconds(900)
+
+    /// Has the next round try the member's own address in any case.
+    mutating func forget() { ownAddressBarredUntil = 0 }
 
     mutating func run(
         _ plan: ReadinessPlan, _ server: ServerFacts, at instance: PostgresInstance,
@@ -24,21 +32,25 @@ struct ClientProof {
         _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         var faults: [ReadinessFault] = []
+        var isBarred = !Deadline.isPast(ownAddressBarredUntil)
         do throws(PostgresError) {
-            if !isOwnAddressBarred {
+            if !isBarred {
                 try own.logIn(from: instance, databases: AgentDatabase(instance: instance).candidates)
+                hasReachedOwnAddress = true
             }
         } catch {
-            let isUnreachable = ["Is the server running", "could not translate"].contains {
-                error.message.contains($0)
-            }
-            isOwnAddressBarred = isUnreachable || error.kind == .timedOut || error.state?.code == "28000"
-            // The agent's own session has just begun, so this may bar only the role.
-            if !isOwnAddressBarred, error.state?.category != "57" {
+            let isUnreachable =
+                error.kind == .timedOut
+                || ["Is the server running", "could not translate"].contains { error.message.contains($0) }
+            isBarred = isUnreachable && !hasReachedOwnAddress || error.state?.code == "28000"
+            if isBarred {
+                ownAddressBarredUntil = Deadline.after(Self.barTime)
+            } else if error.state?.category != "57" {
+                // The agent's own session has just begun, so this may bar only the role.
                 faults.append(Self.fault(of: error, own.member, isCertain: false))
             }
         }
-        let way = isOwnAddressBarred ? "over the Unix socket" : "at \(own.address), port \(own.port)"
+        let way = isBarred ? "over the Unix socket" : "at \(own.address), port \(own.port)"
         report.conclude(.login, faults, otherwise: "a new session \(way) begins")
     }
 
@@ -86,7 +98,7 @@ struct ClientProof {
                 ReadinessFault(
                     .tls, "the certificate that Postgres presents \(why)",
                     remedy: "put a valid one in ssl_cert_file on \(member), then: select pg_reload_conf()")
-            case .silence:
+            case .silence, .refused:
                 ReadinessFault(
                     .login, "Postgres does not answer a request for TLS",
                     remedy: "read the server log on \(member)")
@@ -97,12 +109,19 @@ struct ClientProof {
 
     /// Whether the proxy leads to a server. What that server answers is the primary's to judge.
     static func tryProxy(at address: SocketAddress, on member: MemberID, _ report: inout ReadinessReport) {
-        let fault = ReadinessFault(
-            .proxy, "a connection to port \(address.port ?? 0) on \(member) does not reach the primary",
-            remedy: "on \(member): systemctl status matriarch-proxy, and the network to the primary")
+        let connection = "a connection to port \(address.port ?? 0)"
+        let failure: String? =
+            switch handshake(with: address) {
+            case .silence: "does not reach the primary"
+            case .refused(let why): "is refused: \(why)"
+            case .done, .declined, .failed, .outOfDate: nil
+            }
+        let remedy = "on \(member): systemctl status matriarch-proxy, and the network to the primary"
         report.conclude(
-            .proxy, handshake(with: address) == .silence ? [fault] : [],
-            otherwise: "a connection to port \(address.port ?? 0) reaches the primary")
+            .proxy,
+            failure.map { [ReadinessFault(.proxy, "\(connection) on \(member) \($0)", remedy: remedy)] }
+                ?? [],
+            otherwise: "\(connection) reaches the primary")
     }
 
     private static func handshake(with address: SocketAddress) -> CertificateCheck.Handshake {

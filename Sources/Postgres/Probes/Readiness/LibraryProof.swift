@@ -1,12 +1,18 @@
+internal import Consensus
 internal import Supervision
 
 /// The check `libraries`: new backends load what sessions, the walreceiver and the databases' functions need.
+/// A database that takes no session at all fails the check `login`.
 ///
 /// A round visits a few databases in turn. After `forget` it visits all that it has time for.
 struct LibraryProof {
     private struct Visit {
-        let libraries: [String]
-        let error: String?
+        var libraries: [String] = []
+        var error: String?
+        /// Why no session begins in the database.
+        var refusal: PostgresError?
+
+        var isFlawless: Bool { error == nil && refusal == nil }
     }
 
     private static let databasesEachRound = 2
@@ -21,7 +27,7 @@ struct LibraryProof {
     mutating func forget() { visits = [:] }
 
     mutating func run(
-        _ server: ServerFacts, _ session: Session, at instance: PostgresInstance,
+        _ server: ServerFacts, _ session: Session, on member: MemberID, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) throws(PostgresError) {
         let databases = try instance.databases(session, until: Deadline.after(ReadinessProbe.timeout)).map(
@@ -33,6 +39,11 @@ struct LibraryProof {
         }
         tour(databases, at: instance)
         for database in databases {
+            guard let refusal = visits[database]?.refusal else { continue }
+            report.faults.append(Self.fault(of: refusal, in: database, on: member))
+            break
+        }
+        for database in databases {
             guard let error = visits[database]?.error else { continue }
             let reason = "functions in the database \(database) fail: \(error)"
             faults.append(ReadinessFault(.libraries, reason, remedy: Self.remedy + ", or drop the extension"))
@@ -42,6 +53,19 @@ struct LibraryProof {
         report.conclude(
             .libraries, Array(faults.prefix(2)),
             otherwise: "new backends load their libraries, in \(seen) of \(databases.count) databases")
+    }
+
+    private static func fault(of refusal: PostgresError, in database: String, on member: MemberID)
+        -> ReadinessFault
+    {
+        let remedy =
+            refusal.isDamage
+            ? "`matriarch reinit \(member)`"
+            : refusal.message.contains("locale")
+                ? "install that locale on \(member), and restart Postgres"
+                : "read the server log on \(member)"
+        return ReadinessFault(
+            .login, "no session begins in the database \(database): \(refusal.firstSentence)", remedy: remedy)
     }
 
     private func preloadFaults(_ server: ServerFacts, _ session: Session, at instance: PostgresInstance)
@@ -86,9 +110,7 @@ struct LibraryProof {
             databases[(turn + $0) % databases.count]
         }
         turn = (turn + inTurn.count) % databases.count
-        let open = databases.filter {
-            !inTurn.contains($0) && (visits[$0] == nil || visits[$0]?.error != nil)
-        }
+        let open = databases.filter { !inTurn.contains($0) && visits[$0]?.isFlawless != true }
         let end = Deadline.after(Self.tourTime)
         for database in inTurn + open where !Deadline.isPast(end) {
             // A database that is being dropped, or whose catalog is locked, is visited in a later round.
@@ -99,11 +121,18 @@ struct LibraryProof {
     /// Loads in the database's own session, as its clients would: libraries of two databases may conflict.
     private func visit(_ database: String, at instance: PostgresInstance) throws(PostgresError) -> Visit {
         let deadline = Deadline.after(ReadinessProbe.timeout)
-        let session = try Session.open(instance.quietParameters, inOneOf: [database], until: deadline)
+        let session: Session
+        do {
+            session = try Session.open(instance.quietParameters, inOneOf: [database], until: deadline)
+        } catch {
+            // A locale that the machine lacks is an internal error.
+            guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
+            return Visit(refusal: error)
+        }
         // 16384 is the first OID of users' objects, and 13 that of the language C.
         let question = "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
         let libraries = try session.query(question, until: deadline).cells.compactMap { $0[0] }
-        if let last = visits[database], last.libraries == libraries, last.error == nil { return last }
+        if let last = visits[database], last.libraries == libraries, last.isFlawless { return last }
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 

@@ -97,6 +97,7 @@ public final class ReadinessProbe: Sendable {
             memory.libraries.forget()
         }
         if isThorough { memory.start.forget() }
+        if isThorough || plan.changedAt != before.request.plan?.changedAt { memory.clients.forget() }
         if plan.own != before.request.plan?.own { memory.clients = ClientProof() }
         var report = round(plan, &memory)
         if report?.isFlawless == false {
@@ -125,7 +126,7 @@ public final class ReadinessProbe: Sendable {
             let facts = try ServerFacts(session)
             server = facts
             memory.clients.run(plan, facts, at: instance, &report)
-            try memory.libraries.run(facts, session, at: instance, &report)
+            try memory.libraries.run(facts, session, on: plan.own.member, at: instance, &report)
         } catch {
             if error.state?.category == "57" { return nil }
             report.faults.append(ClientProof.fault(of: error, plan.own.member))
