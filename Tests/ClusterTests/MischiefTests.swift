@@ -121,6 +121,10 @@ extension RealPostgres {
                     try Session(primary.database, within: Arena.patience).value("show synchronous_commit")
                         == "on")
                 try trial.expectNothingLost()
+                for remedy in mischiefs.compactMap(\.remedy) {
+                    try Session(primary.database, within: Arena.patience).run(remedy)
+                }
+                try herd.untilCheckPasses()
             }
         }
     }

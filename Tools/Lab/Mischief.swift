@@ -11,6 +11,8 @@ public struct Mischief: Sendable, CustomStringConvertible {
     var atPrimary: [String] = []
     /// Made at each standby, which then reloads.
     var atStandbys: [String] = []
+    /// Takes back the part that keeps clients out of `postgres`, for which the members are rightly not ready.
+    public var remedy: String?
 
     public static let all = settings + triggers + objects
 
@@ -36,7 +38,11 @@ public struct Mischief: Sendable, CustomStringConvertible {
                 "standard_conforming_strings = off", "default_transaction_read_only = on",
                 "exit_on_error = on",
                 "synchronous_commit = off", "session_preload_libraries = 'not_installed'",
-            ].map { "alter database postgres set \($0)" }),
+            ].map { "alter database postgres set \($0)" },
+            remedy: """
+                do $$ begin alter database postgres reset session_preload_libraries;
+                exception when invalid_catalog_name then null; end $$
+                """),
         Mischief(
             description: "no ALTER SYSTEM", since: 17,
             atStandbys: [

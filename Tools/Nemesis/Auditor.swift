@@ -208,8 +208,11 @@ extension HerdNode {
     func answer(to words: [String], within limit: Duration) -> Answer {
         do {
             let outcome = try commandWithVolume(words, within: limit)
-            let said = (outcome.error.isEmpty ? outcome.output : outcome.error)
-                .split(whereSeparator: \.isNewline).suffix(4).joined(separator: " | ")
+            let lines = outcome.output.split(whereSeparator: \.isNewline)
+            let obstacles = lines.filter { $0.hasPrefix("obstacle") }
+            let said =
+                (outcome.error.isEmpty ? lines : obstacles + outcome.error.split(whereSeparator: \.isNewline))
+                .suffix(4).joined(separator: " | ")
             let refusal = outcome.status == 0 ? nil : "exit code \(outcome.status): \(said.prefix(600))"
             return Answer(status: outcome.status, output: outcome.output, refusal: refusal)
         } catch {

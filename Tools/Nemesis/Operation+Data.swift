@@ -73,9 +73,20 @@ extension Operator {
         return "\(result)"
     }
 
+    /// conda-forge's new major may be older than Debian's newest minor, and then refuses its schema: 18.6 does
+    /// not know the column option `pg_attver` of 15.20.
+    private func takeMinorUpdateBack() throws {
+        if updated.isEmpty { return }
+        for node in herd.nodes where updated.contains(node.name) { try node.installMinorUpdate(to: .older) }
+        updated = []
+        _ = unannounced("the minor update is taken back")
+        guard auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
+    }
+
     /// Upgrades, and leaves the last step to the mending, so that the audit meets a cluster with a reserve.
     fileprivate func upgrade(then ending: String, whenDone: @escaping () -> Void) throws -> String {
         if let upgradedTo { return "the cluster runs PostgreSQL \(upgradedTo) already" }
+        try takeMinorUpdateBack()
         let programs = try PostgresInstallation.installed(Operation.newMajor).bin
         let words = ["upgrade", "--to", String(Operation.newMajor), "--bin-directory", programs]
         // What `inside-postgres` has left may be a true obstacle.

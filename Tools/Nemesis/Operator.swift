@@ -115,6 +115,9 @@ final class Operator {
     }
 
     func runErrands() throws {
+        while let remedy = scene.mischiefRemedies.popLast() {
+            try insist(on: ["connect", "--", "--dbname", desk.entrance.database, "--command", remedy])
+        }
         while let errand = errands.popLast() {
             try insist(on: errand.words)
             errand.whenDone()

@@ -14,6 +14,8 @@ final class Scene {
     let files: MemberFiles?
     /// Whether anything of `Mischief.all` was done.
     var hasMischief = false
+    /// What an operator has yet to type for it.
+    var mischiefRemedies: [String] = []
     /// For the strike at hand.
     var random = SeededRandom(seed: 0)
     /// Whom it has drawn, the victim first.

@@ -129,13 +129,14 @@ struct Strike: Sendable {
         },
     ]
 
-    /// Never mended: all later strikes meet it.
+    /// All later strikes meet it: an operator takes back only what keeps clients out.
     private static let inside = Strike(name: "inside-postgres") { scene in
         guard let primary = scene.primary else { return "there is no primary to do anything in" }
         let session = try Session(primary.database, within: .seconds(10))
         let major = (try session.value("show server_version_num").flatMap { Int($0) } ?? 0) / 10_000
         scene.hasMischief = true
         let drawn = Mischief.all.filter { $0.since <= major }.shuffled(using: &scene.random).prefix(3)
+        scene.mischiefRemedies += drawn.compactMap(\.remedy)
         return drawn.map { mischief in
             do {
                 try mischief.commit(in: scene.herd, primary: primary)
