@@ -56,6 +56,13 @@ import Testing
                 #expect(
                     try objection("host all all all guess", in: "matriarch_hba.conf").contains("\"guess\""))
                 #expect(try objection("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
+                let (main, early) = ("\(data)/postgresql.conf", DryStart(TrialServer(a.postgres)))
+                let before = try Files.readText(main)
+                try #require(rename("\(data)/server.key", "\(data)/other.key") == 0)
+                try Files.replace(main, before + "ssl = on\nssl_key_file = 'other.key'\n")
+                #expect(try early.failure() == nil, "the files have changed since it read them")
+                try Files.replace(main, before)
+                try #require(rename("\(data)/other.key", "\(data)/server.key") == 0)
                 var without = a.postgres
                 without.binDirectory = "/usr/lib/absent"
                 let failure = try DryStart(TrialServer(without)).failure()

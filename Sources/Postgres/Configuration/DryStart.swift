@@ -65,6 +65,13 @@ struct DryStart {
     ///
     /// - Throws: when the trial server gave no verdict.
     func failure() throws -> String? {
+        guard let failure = try attempt() else { return nil }
+        // The trial server has read the files later than this, and the agent may have written them between.
+        let fresh = DryStart(server, after: change)
+        return fresh.values == values ? failure : try fresh.attempt()
+    }
+
+    private func attempt() throws -> String? {
         let program = instance.program("postgres")
         guard access(program, X_OK) == 0 else {
             return "\(SystemError(call: "execv", code: errno, detail: program))"
