@@ -8,6 +8,25 @@ import Testing
 
 /// Trial servers with a member's own files.
 @Suite(.requiresPostgres, .requiresTools("openssl")) struct NextStartTests {
+    @Test func filesThatChangeUnderATrialAreNoFault() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let data = a.postgres.dataDirectory
+                let early = DryStart(TrialServer(a.postgres))
+                let (exit, _, _) = try ChildProcess.run(
+                    "/usr/bin/openssl",
+                    ["req", "-x509", "-nodes", "-subj", "/CN=db", "-keyout", "db.key", "-out", "db.crt"],
+                    workingDirectory: data, until: Deadline.after(.seconds(60)))
+                try #require(exit.isSuccess)
+                let lines = "ssl = on\nssl_cert_file = 'db.crt'\nssl_key_file = 'db.key'\n"
+                _ = try Files.append("\(data)/postgresql.conf", Array(lines.utf8))
+                #expect(try early.failure() == nil)
+            }
+        }
+    }
+
     @Test func whatWouldEndTheNextStartIsToldInPostgresWords() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
@@ -56,13 +75,6 @@ import Testing
                 #expect(
                     try objection("host all all all guess", in: "matriarch_hba.conf").contains("\"guess\""))
                 #expect(try objection("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
-                let (main, early) = ("\(data)/postgresql.conf", DryStart(TrialServer(a.postgres)))
-                let before = try Files.readText(main)
-                try #require(rename("\(data)/server.key", "\(data)/other.key") == 0)
-                try Files.replace(main, before + "ssl = on\nssl_key_file = 'other.key'\n")
-                #expect(try early.failure() == nil, "the files have changed since it read them")
-                try Files.replace(main, before)
-                try #require(rename("\(data)/other.key", "\(data)/server.key") == 0)
                 var without = a.postgres
                 without.binDirectory = "/usr/lib/absent"
                 let failure = try DryStart(TrialServer(without)).failure()

@@ -73,8 +73,8 @@ extension Operator {
         return "\(result)"
     }
 
-    /// conda-forge's new major may be older than Debian's newest minor, and then refuses its schema: 18.6 does
-    /// not know the column option `pg_attver` of 15.20.
+    /// conda-forge's new major may be older than Debian's newest minor, and then refuses its schema: 18.6
+    /// does not know the column option `pg_attver` of 15.20.
     private func takeMinorUpdateBack() throws {
         if updated.isEmpty { return }
         for node in herd.nodes where updated.contains(node.name) { try node.installMinorUpdate(to: .older) }

@@ -116,7 +116,10 @@ final class Operator {
 
     func runErrands() throws {
         while let remedy = scene.mischiefRemedies.popLast() {
-            try insist(on: ["connect", "--", "--dbname", desk.entrance.database, "--command", remedy])
+            // The cluster may still be on its way back from a loss.
+            try herd.until("the primary takes: \(remedy)", within: Scene.limit) {
+                (try? Session(desk.entrance, within: .seconds(10)).run(remedy)) != nil
+            }
         }
         while let errand = errands.popLast() {
             try insist(on: errand.words)

@@ -109,9 +109,9 @@ extension Node {
     var unfitToTakeOver: String? {
         if let why = unfitAnywhere ?? upgradeObjection { return why }
         if postgres.state == .standby, let why = postgresObjection { return why }
-        return raft.isBootWaiting
-            ? "\(TemporaryUnfitness.bootWait.rawValue) and waits for any lease that it granted before to expire"
-            : nil
+        guard raft.isBootWaiting else { return nil }
+        return TemporaryUnfitness.bootWait.rawValue
+            + " and waits for any lease that it granted before to expire"
     }
 
     /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by
