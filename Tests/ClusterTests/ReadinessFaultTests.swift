@@ -163,7 +163,7 @@ extension RealPostgres {
             }
             try setLocale("xx_XX.UTF-8")
             #expect(try primary.command("status", "--check").status == 1)
-            try herd.until(.notReady(primary, by: "login"))
+            try herd.until(.notReady(primary, by: "libraries"))
             try primary.expectEverywhere("locale is incompatible with operating system", of: primary)
             try setLocale("C")
             try herd.untilCheckPasses()
@@ -172,7 +172,7 @@ extension RealPostgres {
             let oid = try #require(try session.value("select oid from pg_database where datname = 'shop'"))
             try FileManager.default.removeItem(atPath: "\(damaged.dataDirectory)/base/\(oid)/PG_VERSION")
             #expect(try primary.command("status", "--check").status == 1)
-            try herd.until(.notReady(damaged, by: "login"))
+            try herd.until(.notReady(damaged, by: "libraries"))
             try primary.expectEverywhere("is not a valid data directory", of: damaged)
             #expect(try primary.command("status").output.contains("`matriarch reinit \(damaged.name)`"))
             try primary.losePower()
@@ -198,9 +198,11 @@ extension RealPostgres {
             try herd.untilCheckPasses()
         }
 
-        @Test("A login at the member's own address that times out is a fault, and is tried again")
-        func ownAddress() throws {
-            let herd = try Arena.makeHerd(nodes: 1, settings: ["tls": "off"])
+        @Test(
+            "A login at the member's own address that times out is a fault, and is tried again",
+            arguments: ["on", "off"])
+        func ownAddress(tls: String) throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["tls": tls])
             let (node, _) = try herd.startUntilReady()
             let tried = "a new session at \(node.address), port 5433 begins"
             #expect(try node.command("checks", "--now").output.contains(tried))

@@ -66,5 +66,6 @@ extension Herd {
                     "--exclude-schema=information_schema", server,
                 ], within: .seconds(300))
         }
+        if members.count == nodes.count { try untilCheckPasses() }
     }
 }

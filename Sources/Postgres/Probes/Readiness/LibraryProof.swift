@@ -1,8 +1,8 @@
 internal import Consensus
 internal import Supervision
 
-/// The check `libraries`: new backends load what sessions, the walreceiver and the databases' functions need.
-/// A database that takes no session at all fails the check `login`.
+/// The check `libraries`: a new backend begins in each database, and loads what sessions, the walreceiver and
+/// the databases' functions need.
 ///
 /// A round visits a few databases in turn. After `forget` it visits all that it has time for.
 struct LibraryProof {
@@ -40,7 +40,7 @@ struct LibraryProof {
         tour(databases, at: instance)
         for database in databases {
             guard let refusal = visits[database]?.refusal else { continue }
-            report.faults.append(Self.fault(of: refusal, in: database, on: member))
+            faults.append(Self.fault(of: refusal, in: database, on: member))
             break
         }
         for database in databases {
@@ -60,12 +60,12 @@ struct LibraryProof {
     {
         let remedy =
             refusal.isDamage
-            ? "`matriarch reinit \(member)`"
+            ? "if another member has it whole, make that the primary, then `matriarch reinit \(member)`"
             : refusal.message.contains("locale")
                 ? "install that locale on \(member), and restart Postgres"
                 : "read the server log on \(member)"
-        return ReadinessFault(
-            .login, "no session begins in the database \(database): \(refusal.firstSentence)", remedy: remedy)
+        let reason = "no session begins in the database \(database): \(refusal.firstSentence)"
+        return ReadinessFault(.libraries, reason, remedy: remedy)
     }
 
     private func preloadFaults(_ server: ServerFacts, _ session: Session, at instance: PostgresInstance)

@@ -32,9 +32,10 @@ struct StartProof {
         let own = [ManagedSettings.fileName, "matriarch_upstream.conf", SlotRecord.fileName].map(
             instance.data)
         let settings = server?.inFiles.filter { !own.contains($0.origin) } ?? settings
-        if Deadline.isPast(dueAt) || haveFilesChanged || settings != self.settings {
-            let paths =
-                Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
+        let paths = Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
+        // A major upgrade changes none of these files, but names other programs.
+        let areOtherFiles = Set(paths) != Set(stamps.keys)
+        if Deadline.isPast(dueAt) || haveFilesChanged || areOtherFiles || settings != self.settings {
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
             self.settings = settings
             outcome = Result { try objection(at: instance) }
