@@ -8,7 +8,7 @@ extension StatusReport {
         let troubles: [(Finding.Severity, text: String?, remedy: String)] = [
             (
                 .alarm, archive?.failure.map { "WAL is not archived: \($0)" },
-                "repair the archive before pg_wal fills the primary's disk; its server log has the details"
+                "repair the archive before pg_wal fills the primary's disk"
             ),
             (
                 .alarm, record?.gap,
@@ -32,7 +32,18 @@ extension StatusReport {
         let newest = backup.record?.newest.map {
             "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
         }
-        return "go to \(backup.repository); \(newest ?? "there is none yet")"
+        let none = upgrade == nil ? "there is none yet" : "there is none of this version yet"
+        return "go to \(backup.repository); \(newest ?? none)"
+    }
+
+    /// How far the archive is behind; nil when that is not known.
+    public var archiveSummary: String? {
+        guard let lag = archive?.lag else { return nil }
+        let queue =
+            lag.segments == 0
+            ? "no segment waits" : "\(lag.segments) segments wait, the oldest for \(lag.seconds) s"
+        return (lag.rpoSeconds.map { "RPO at most \($0) s" } ?? "RPO without a bound (archive_timeout)")
+            + "; " + queue
     }
 
     /// For `matriarch doctor`. A cluster without a repository may be backed up by other means.

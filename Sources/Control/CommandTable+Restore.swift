@@ -20,7 +20,8 @@ extension CommandTable {
                 CommandFlag("latest", help: "restore all that there is"),
                 CommandFlag(
                     "major", "N",
-                    help: "use the backups of PostgreSQL N, from before an upgrade or its rollback"),
+                    help: "take PostgreSQL N where the target lies in two versions"),
+                CommandFlag("bin-directory", "DIR", help: "the programs of the version that is restored"),
                 CommandFlag("directory", "DIR", help: "a new or empty directory for the copy"),
                 CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),

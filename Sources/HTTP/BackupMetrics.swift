@@ -10,6 +10,15 @@ extension Metric {
         Metric("matriarch_archive_failing", .gauge, "1 while the primary's WAL does not reach the archive.") {
             $0.report.status.archive.map { $0.failure == nil ? 0 : 1 }
         },
+        Metric("matriarch_archive_waiting_segments", .gauge, "WAL segments that wait for the archiver.") {
+            $0.report.status.archive?.lag.map { Double($0.segments) }
+        },
+        Metric("matriarch_archive_lag_seconds", .gauge, "How long the oldest of them has waited.") {
+            $0.report.status.archive?.lag.map { Double($0.seconds) }
+        },
+        Metric("matriarch_archive_rpo_seconds", .gauge, "The most that losing all members would cost now.") {
+            $0.report.status.archive?.lag?.rpoSeconds.map(Double.init)
+        },
         trouble("matriarch_archive_gap", "1 while the archive lacks WAL after the newest backup.") {
             $0.record?.gap
         },

@@ -157,6 +157,7 @@ public struct Node: Sendable {
         case .healthReported(let report):
             health.reported(report)
             space.measured(report.disk, at: now)
+            space.full.observe(isFull: hasFullDisk, at: now)
         case .readinessReported(let report): readiness.reported(report)
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text): orderProgressed(job, text)
@@ -418,6 +419,8 @@ public struct Node: Sendable {
             if outcome.hasLostHold { recordLostHold() }
         case .archive: concludeArchiveRound(outcome)
         case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
+        case .makeRoom(let plan) where plan.source != nil:
+            space.full.answered(fits: outcome.fitsClone == true, at: now)
         case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
         case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
         case .initialize: break

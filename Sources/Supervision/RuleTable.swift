@@ -21,7 +21,7 @@ extension Rule {
         unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit, foundValid, foundWait,
         foundingLeftover, foreignData,
         // Primaries and standbys look after a disk that fills.
-        makeRoom,
+        makeRoom, cloneFullDisk, weighClone,
         // The primary on record keeps its role or takes it up again.
         awaitCommit, pauseOver, resume, reopen, spentEpoch, killUnarmed, arm, awaitLease, leaseRunsOut,
         awaitDoors, startPrimary, awaitPrimary,

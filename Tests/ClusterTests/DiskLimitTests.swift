@@ -1,4 +1,5 @@
 import Lab
+import Platform
 import TestSupport
 import Testing
 
@@ -91,6 +92,58 @@ extension RealPostgres {
             }
             #expect(herd.nodes.map { $0.log().ranges(of: "event=clone ").count } == cloned)
             try herd.destroy()
+        }
+
+        @Test("A standby that a load has filled comes back when the primary's table is truncated")
+        func standbyFills() throws {
+            let herd = try Arena.makeHerd()
+            defer { _ = try? herd.destroy() }
+            try herd.putDataOnSmallDisks()
+            try herd.start()
+            try herd.until(.counted(2), within: Arena.patience)
+            let primary = try herd.primary()
+            let standby = herd.others(than: primary)[0]
+            let session = try Session(primary.entrance, within: .seconds(10))
+            try session.run("create table bulk (text text); alter table bulk alter text set storage plain")
+            // Its disk is smaller for a while, so that it fills before the others.
+            let disk = standby.directory + "/disk"
+            try Tool.run(["mount", "-o", "remount,size=300m", disk])
+            try session.run(
+                "insert into bulk select repeat('x', 7000) from generate_series(1, 25000)",
+                within: Arena.patience)
+            try herd.until("\(standby.name) has stopped, and says what to do", within: Arena.patience) {
+                try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
+            }
+            // The disk has the others' size again, and is full of this member's own WAL.
+            try Tool.run(["mount", "-o", "remount,size=700m", disk])
+            let filler = disk + "/data/pg_wal/00000001000000FF00000001"
+            #expect(try Tool.attempt(["dd", "if=/dev/zero", "of=\(filler)", "bs=1M"]).status != 0)
+            try session.run("truncate bulk; create table after as select 1 as one")
+            try herd.until(herd.isWhole, within: .seconds(180))
+            #expect(standby.log().contains("too full to replay WAL"))
+            #expect(try standby.value("select one from after") == "1")
+        }
+
+        @Test("No restore takes a disk to the limit")
+        func restoresStayBelow() throws {
+            let herd = try Arena.makeHerd(nodes: 1, settings: ["disk_read_only_at": "50%"])
+            defer { _ = try? herd.destroy() }
+            try herd.putDataOnSmallDisks()
+            let (node, disk) = (herd.nodes[0], herd.nodes[0].directory + "/disk")
+            try Tool.run(["mount", "-o", "remount,size=1600m", disk])
+            try herd.start()
+            try herd.until(.writable, within: Arena.patience)
+            try herd.configureBackups(Herd.noSchedule)
+            try node.order("backup", "create")
+            let used = try Files.space(at: disk).used
+            try Tool.run(["fallocate", "--length=\((770 << 20) - used)", disk + "/filler"])
+            let restore = ["restore", "--latest", "--directory", disk + "/copy", "--port", "5999"]
+            for words in [["backup", "verify"], restore, restore + ["--repository", herd.repository]] {
+                let outcome = try node.command(words, within: .seconds(120))
+                #expect(
+                    outcome.status != 0 && outcome.error.contains("disk_read_only_at (50%)"), "\(outcome)")
+            }
+            #expect(!node.log().contains("event=disk-read-only") && !Files.exists(disk + "/copy"))
         }
 
         @Test("At the limit a slot keeps the WAL that it has, and loses it before the disk is full")

@@ -27,6 +27,16 @@ struct RestoreStage {
         return try statements.map { try session.value($0, within: .seconds(60)) ?? "" }.last ?? ""
     }
 
+    /// The primary's clock, for `--to-time`.
+    func now() throws -> String { try sql("select clock_timestamp()") }
+
+    /// Has each node run pgBackRest through a script that begins with these lines.
+    static func wrapPgBackRest(_ program: String, of herd: Herd, in lines: String) throws {
+        let path = herd.directory + "/pgbackrest"
+        try herd.machine.write("#!/bin/sh\n\(lines)\nexec \(program) \"$@\"\n", to: path, mode: 0o755)
+        for node in herd.nodes { try node.configure(["pgbackrest_program": path]) }
+    }
+
     /// A port that nothing listens on.
     static func freePort() throws -> Int {
         let socket = try Sockets.listen(on: try #require(SocketAddress(host: "127.0.0.1", port: 0)))
@@ -60,7 +70,7 @@ struct RestoreStage {
             herd.machine.asPostgres + [program, "-D", directory, "-l", shared + "/copy.log"] + words)
     }
 
-    /// Expects a restore to fail with these words, and to leave nothing.
+    /// Expects a restore to fail with these words, and to leave nothing unless it has copied a backup.
     func expectRefusal(
         _ flags: [String], saying words: String, status: Int32 = 1,
         sourceLocation: SourceLocation = #_sourceLocation
@@ -72,7 +82,9 @@ struct RestoreStage {
         #expect(
             outcome.status == status && outcome.error.contains(words), "\(outcome)",
             sourceLocation: sourceLocation)
-        #expect(!Files.exists(shared + "/refused"), sourceLocation: sourceLocation)
+        let isKept = words == "did not reach"
+        #expect(Files.exists(shared + "/refused") == isKept, sourceLocation: sourceLocation)
+        if isKept { try FileManager.default.removeItem(atPath: shared + "/refused") }
     }
 
     /// The files below a directory of the repository whose names match a pattern of `find`.

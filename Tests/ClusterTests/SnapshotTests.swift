@@ -20,11 +20,12 @@ extension RealPostgres {
 
             try story.refuseWhatLeadsToTheOrigin(ofPrimary, on: first.nodes[0])
             let said = try first.nodes[0].order("adopt", ofPrimary.directory).output
-            for words in ["slots are dropped: outside", "their slots: feed", "conf: work_mem", "access set"] {
+            for words in [
+                "slots are dropped: outside", "their slots: feed", "conf: work_mem", "stay in force",
+            ] {
                 #expect(said.contains(words), "\(said)")
             }
             try story.begin(first, with: ofPrimary)
-            try first.nodes[0].order("access", "set", first.nodes[0].dataDirectory + "/origin_hba.conf")
             #expect(try first.nodes[0].order("access", "show").output.contains("clerk"))
 
             let second = try story.newHerd(spares: 1)

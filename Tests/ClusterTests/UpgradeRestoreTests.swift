@@ -42,7 +42,7 @@ extension RealPostgres {
                 let restored = try copy.value(notes)
                 #expect(restored == "before")
             }
-            try stage.expectRefusal(["--latest", "--major", "13"], saying: "looking for PostgreSQL 13")
+            try stage.expectRefusal(["--latest", "--major", "13"], saying: "no backup of Postgres 13")
 
             for member in herd.nodes { _ = try member.stop() }
             for member in herd.nodes {

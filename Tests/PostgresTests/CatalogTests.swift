@@ -56,8 +56,8 @@ struct MadeUpArchive {
 
     @Test("pgBackRest's own output, with a promotion between two backups", arguments: ["2.45", "2.55"])
     func realOutput(version: String) throws {
-        let info = try CatalogInfo(parsing: try Self.recorded("info-\(version).json"))
-        #expect(info.systemIdentifier == 7_723_754_599_987_847_842 && info.archive == "15-1")
+        let info = try #require(try CatalogInfo.all(parsing: try Self.recorded("info-\(version).json")).last)
+        #expect(info.systemIdentifier == 7_723_754_599_987_847_842 && info.archive.name == "15-1")
         var archive = MadeUpArchive(history: "1\t0/30000A0\tno recovery target specified\n", timeline: 2)
         for line in try Self.recorded("archive.txt").split(separator: "\n") {
             archive.listing.add(String(line))
@@ -84,7 +84,7 @@ struct MadeUpArchive {
         let json = #"[{"archive":[],"backup":[],"db":[],"repo":[{"status":\#(status)}],"status":\#(status)}]"#
         for (text, said) in [(json, "unable to list file info"), ("[]", "no stanza"), ("{", "can't be read")]
         {
-            let error = #expect(throws: BackupError.self) { try CatalogInfo(parsing: text) }
+            let error = #expect(throws: BackupError.self) { try CatalogInfo.all(parsing: text) }
             #expect(error?.description.contains(said) == true)
         }
     }

@@ -176,8 +176,8 @@ import Testing
                 let space = try #require(Tablespace.linked(from: a.postgres.dataDirectory).first)
                 let held = try #require(try Files.list(path).first)
                 try makeHuge("\(path)/\(held)/huge")
-                #expect(try Clone(plan: plan).sourceBytes(with: [], in: b.context) < disk)
-                #expect(try Clone(plan: plan).sourceBytes(with: [space], in: b.context) > disk)
+                #expect(try Clone.bytes(of: plan.source, with: [], in: b.context) < disk)
+                #expect(try Clone.bytes(of: plan.source, with: [space], in: b.context) > disk)
                 #expect(space.sharesDisk(with: b.directory.path))
                 #expect(!space.sharesDisk(with: "/proc"))
             }

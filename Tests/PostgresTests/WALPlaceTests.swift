@@ -35,12 +35,13 @@ import Testing
                     try a.postgres.preflight()
                     let old = try Files.list(a.directory.file("wal")).filter { $0.utf8.count == 24 }
                     try a.complete(try a.cloneOrder(from: b, timeline: 3))
-                    #expect(
-                        try Files.list(a.directory.file("wal/matriarch.previous")).filter {
-                            $0.utf8.count == 24
-                        } == old)
+                    let kept = a.directory.file("wal/matriarch." + (isDataLost ? "kept" : "previous"))
+                    #expect(try Files.list(kept).filter { $0.utf8.count == 24 } == old)
                     try split.expectFollowing()
                     DataDirectory.releasePrevious(a.postgres)
+                    // The data may only have been moved.
+                    #expect(Files.exists(kept) == isDataLost)
+                    try Files.removeTree(kept)
                     try Self.expectWAL(of: a, in: "wal")
                 }
             }

@@ -214,6 +214,7 @@ extension Stage {
         var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
         outcome.diskSurvey = command["survey"].map(spaced)
+        if command.has("fits") { outcome.fitsClone = true }
         pending.append(.postgresFinished(job, outcome))
         feed(.tick)
     }

@@ -22,7 +22,7 @@ import Testing
 /// - `mode=quorum copies=a,b,c [need=1] [copies-next=a,b] [floor=1]` in `start` and `hear`: the durability
 /// - `write passed|failed|hangs` the write probe of a primary, which else passes
 /// - `postgres standby gate=closed settled=2:0/500 …`, `postgres primary acks=b:0/500,c:0/400`
-/// - `done […]`, `done failed=text`, `done impossible=text`, `done promoted=3:0/500`
+/// - `done […]`, `done failed=text`, `done impossible=text`, `done promoted=3:0/500`, `done room [fits]`
 /// - `freeze b [instance=]`, `frozen b at=2:0/500 [begun-until=0/600]`, `released b`, `vote c`, `join d`,
 ///   `founder b expect=3 [region=west] [tags=nofailover]`, `proposal b`, `grant b`, `told b` that there is a
 ///   cluster

@@ -99,13 +99,14 @@ BACKUP_FAULTS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
     "/S3Tests/",
     "/RestoreTests/alone",
+    "^ClusterTests.*/RestoreLifeTests/",
 )
 BACKUPS = (
     "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",
 )
 MOVING = ("MovingTests/",)
 UPGRADE = (
-    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check|Surroundings)Tests/",
+    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check|Surroundings|Life)Tests/",
     "^ClusterTests.*/MajorUpgradeTests/",
 )
 UPGRADE_OF_SLOTS = ("/UpgradeContentTests/logicalSlot",)

@@ -28,7 +28,12 @@ enum ArchiveSettings {
     {
         let tool = PgBackRest(instance, stanza: configuration.backup?.repository.stanza ?? "")
         do {
-            if let policy = configuration.backup { try tool.write(policy) } else { try tool.forget() }
+            if let policy = configuration.backup {
+                try tool.write(policy)
+                try PushScript(tool).write()
+            } else {
+                try tool.forget()
+            }
         } catch {
             Log.warning("pgBackRest's settings file can't be brought up to date", [("error", "\(error)")])
         }

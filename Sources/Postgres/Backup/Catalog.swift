@@ -25,6 +25,8 @@ public struct BackupCatalog: Hashable, Sendable {
         public var storedBytes: UInt64
         /// pgBackRest found pages with a wrong checksum, and copied them as they were.
         public var hasErrors = false
+        /// Postgres' major version; nil from an agent of release 0.3.
+        public var major: Int?
         /// False for a backup of WAL that a failover has cut off.
         public var isOnHistory = false
         /// It is on the history, and the archive has its WAL from `start` to `stop`.
@@ -41,6 +43,7 @@ public struct BackupCatalog: Hashable, Sendable {
             case bytes = "bytes"
             case storedBytes = "stored_bytes"
             case hasErrors = "has_errors"
+            case major = "major"
             case isOnHistory = "on_history"
             case isRestorable = "restorable"
         }
@@ -63,11 +66,14 @@ public struct BackupCatalog: Hashable, Sendable {
         public var to: Point
         /// The timeline to recover to.
         public var timeline: Timeline
+        /// Postgres' major version; nil from an agent of release 0.3.
+        public var major: Int?
 
         private enum CodingKeys: String, CodingKey {
             case from = "from"
             case to = "to"
             case timeline = "timeline"
+            case major = "major"
         }
 
         /// The value for `recovery_target_timeline`. A number would need the timeline's history file, which
@@ -98,6 +104,14 @@ public struct BackupCatalog: Hashable, Sendable {
         }
     }
 
+    /// A time in which this system identifier was the cluster's.
+    struct Period: Hashable, Sendable {
+        /// See `CatalogInfo.Archive.number`.
+        let number: Int
+        /// When its last segment was archived.
+        let end: Int64
+    }
+
     /// Oldest first, as are spans and gaps.
     public var backups: [Backup] = []
     public var spans: [Span] = []
@@ -112,6 +126,17 @@ public struct BackupCatalog: Hashable, Sendable {
     public var systemIdentifier: UInt64 = 0
     /// Postgres' major version, such as `15`.
     public var version = ""
+    /// The timelines in the archive that a copy of the cluster has begun.
+    public var foreignTimelines: [Timeline] = []
+    /// What the primary has last written into the repository.
+    public var note: RepositoryNote?
+    /// The directory that takes the WAL now; nil until the repository is told of a change of version.
+    public var archive: String?
+    /// The version has changed since the last backup, so the next one must be full.
+    public var beginsAnew = false
+    /// The catalogs of the other system identifiers, oldest first, if they were asked for.
+    public var former: [BackupCatalog] = []
+    var periods: [Period] = []
 
     /// The newest backup that can be restored.
     public var newest: Backup? { backups.last(where: \.isRestorable) }

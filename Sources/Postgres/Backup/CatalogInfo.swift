@@ -1,8 +1,18 @@
 internal import FoundationEssentials
 internal import Supervision
 
-/// What `pgbackrest info --output=json` says of one database of a stanza. Each major upgrade adds one.
+/// What `pgbackrest info --output=json` says of one system identifier in a stanza. Each major upgrade adds
+/// one, and a rollback returns to an earlier one.
 struct CatalogInfo {
+    /// The WAL of the time between two changes of version.
+    struct Archive: Hashable {
+        /// Grows with each change.
+        let number: Int
+        /// Its directory below `archive/STANZA`, such as `15-1`.
+        let name: String
+        let lastSegment: String?
+    }
+
     private struct Stanza: Decodable {
         struct Status: Decodable {
             let code: Int
@@ -52,17 +62,6 @@ struct CatalogInfo {
         let db: [Database]
         let archive: [Archive]
         let backup: [Backup]
-
-        func database(ofMajor major: Int) throws(BackupError) -> Database {
-            let filled = db.filter { database in backup.contains { $0.database.id == database.id } }
-            if let found = filled.filter({ $0.version == String(major) }).max(by: { $0.id < $1.id }) {
-                return found
-            }
-            let others = Set(filled.map(\.version)).sorted().joined(separator: " and ")
-            throw BackupError(
-                "the repository has no backup of Postgres \(major)"
-                    + (others.isEmpty ? "" : ", but of \(others)"))
-        }
     }
 
     /// Oldest first.
@@ -75,31 +74,40 @@ struct CatalogInfo {
     let lastLabel: String?
     let systemIdentifier: UInt64
     let version: String
-    /// The directory of the database's WAL below `archive/STANZA`, such as `15-1`.
-    let archive: String
-    let lastSegment: String?
+    /// Oldest first.
+    let archives: [Archive]
+    /// Whether a backup was taken since the last change to this system identifier.
+    let hasRecentBackup: Bool
 
-    /// - Parameter major: takes the newest database of this version that has backups, not the current one.
-    init(parsing json: String, major: Int? = nil) throws(BackupError) {
+    /// - Returns: one for each system identifier. The last is the one that the stanza takes WAL of.
+    static func all(parsing json: String) throws(BackupError) -> [CatalogInfo] {
         let stanzas: [Stanza]
         do { stanzas = try JSONDecoder().decode([Stanza].self, from: Data(json.utf8)) } catch {
             throw BackupError("the output of pgbackrest info can't be read: \(error)")
         }
         // pgBackRest exits with 0 whatever it finds. Code 2 is a stanza without backups.
-        guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code),
-            let current = stanza.db.max(by: { $0.id < $1.id })
-        else {
+        guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code), !stanza.db.isEmpty else {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
             let words = said.split(whereSeparator: \.isWhitespace).joined(separator: " ")
             throw BackupError("the backup repository can't be read: pgBackRest: \(words)")
         }
-        var database = current
-        if let major { database = try stanza.database(ofMajor: major) }
-        (systemIdentifier, version) = (database.systemIdentifier, database.version)
-        let own = stanza.archive.first { $0.database.id == database.id }
-        (archive, lastSegment) = (own?.id ?? "\(database.version)-\(database.id)", own?.max)
+        return Dictionary(grouping: stanza.db.sorted { $0.id < $1.id }, by: \.systemIdentifier).values
+            .map { CatalogInfo($0, of: stanza) }.sorted { $0.archive.number < $1.archive.number }
+    }
+
+    /// The newest one.
+    var archive: Archive { archives[archives.count - 1] }
+
+    private init(_ databases: [Stanza.Database], of stanza: Stanza) {
+        (systemIdentifier, version) = (databases[0].systemIdentifier, databases[0].version)
+        archives = databases.map { database in
+            let own = stanza.archive.first { $0.database.id == database.id }
+            let name = own?.id ?? "\(database.version)-\(database.id)"
+            return Archive(number: database.id, name: name, lastSegment: own?.max)
+        }
+        hasRecentBackup = stanza.backup.contains { $0.database.id == databases.last?.id }
         lastLabel = stanza.backup.last?.label
-        for backup in stanza.backup where backup.database.id == database.id {
+        for backup in stanza.backup where databases.contains(where: { $0.id == backup.database.id }) {
             guard let segment = backup.archive?.start, let timeline = WALNames.timeline(ofSegment: segment),
                 let start = backup.lsn?.start, let stop = backup.lsn?.stop, start < stop
             else { continue }
@@ -110,7 +118,7 @@ struct CatalogInfo {
                     label: backup.label, kind: backup.type, began: backup.timestamp.start,
                     ended: backup.timestamp.stop, start: start, stop: stop, timeline: timeline,
                     bytes: backup.info.size, storedBytes: backup.info.repository.delta,
-                    hasErrors: backup.error ?? false))
+                    hasErrors: backup.error ?? false, major: Int(version)))
         }
     }
 

@@ -12,6 +12,9 @@ struct CatalogListing {
     private var runs: [Run] = []
     private(set) var histories: Set<Timeline> = []
 
+    /// The timelines that have a segment.
+    var timelines: Set<Timeline> { Set(runs.map(\.timeline)) }
+
     /// Takes a line of `repo-ls --recurse`: `0000000100000000/000000010000000000000002-CHECKSUM.zst`, or
     /// `00000002.history`. Directories, partial segments, backup labels and half-written files don't count.
     mutating func add(_ line: String) {

@@ -21,15 +21,24 @@ public struct CatalogReport: Hashable, Codable, Sendable {
     public var failure: String?
     public var archiveFailure: String?
     public var overdue: String?
+    /// Nil from an agent of release 0.3.
+    public var foreignTimelines: [Timeline]?
+    /// The version that writes into the repository now, if it is known there.
+    public var major: Int?
 
     private enum CodingKeys: String, CodingKey {
-        case repository, backups, spans, gaps, gap, unfinished, next, verified, failure, overdue
+        case repository, backups, spans, gaps, gap, unfinished, next, verified, failure, overdue, major
         case archiveFailure = "archive_failure"
+        case foreignTimelines = "foreign_timelines"
     }
 
     public init(_ catalog: BackupCatalog, _ status: BackupStatus, archive: ArchiveNews?, at now: Int64) {
         (repository, verified, failure) = (status.repository, status.verification, status.record?.failure)
-        (backups, spans, gaps) = (catalog.backups, catalog.spans, catalog.gaps)
+        (backups, spans, gaps) = (
+            catalog.versions.flatMap(\.backups).sorted { $0.ended < $1.ended },
+            catalog.versions.flatMap(\.spans).sorted { $0.from.time < $1.from.time }, catalog.gaps
+        )
+        (foreignTimelines, major) = (catalog.foreignTimelines, Int(catalog.version))
         (gap, unfinished, archiveFailure) = (catalog.trouble, catalog.unfinished, archive?.failure)
         next = status.schedule.next(after: catalog, at: now).map { Next(type: $0.kind, time: $0.time) }
         if gap != nil, let time = next?.time, time > now { next = Next(type: .differential, time: now) }
@@ -50,6 +59,8 @@ public struct CatalogReport: Hashable, Codable, Sendable {
         try keys.encode(failure, forKey: .failure)
         try keys.encode(archiveFailure, forKey: .archiveFailure)
         try keys.encode(overdue, forKey: .overdue)
+        try keys.encode(major, forKey: .major)
+        try keys.encode(foreignTimelines, forKey: .foreignTimelines)
     }
 }
 

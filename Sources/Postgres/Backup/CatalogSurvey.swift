@@ -43,7 +43,7 @@ struct CatalogSurvey {
                 .init(
                     from: .init(time: first.ended + 1, lsn: first.stop),
                     to: .init(time: end, lsn: start(of: last + 1)),
-                    timeline: own == first.timeline ? own : target(passing: own) ?? own))
+                    timeline: own == first.timeline ? own : target(passing: own) ?? own, major: first.major))
         }
         catalog.gaps = gaps(between: stretches, catalog.backups.filter(\.isOnHistory))
         return catalog

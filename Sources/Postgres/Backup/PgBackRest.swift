@@ -36,14 +36,15 @@ public struct PgBackRest: Sendable {
     }
 
     /// The beginning of a command for Postgres' `archive_command` or `restore_command`.
-    var shellCommand: String {
-        let words = ([program] + commonArguments).map {
-            "'" + $0.replacing("'", with: "'\\''").replacing("%", with: "%%") + "'"
-        }
-        return "/usr/bin/env -i " + words.joined(separator: " ")
+    var shellCommand: String { shellWords.replacing("%", with: "%%") }
+
+    var shellWords: String {
+        "/usr/bin/env -i " + ([program] + commonArguments).map(Self.quoted).joined(separator: " ")
     }
 
-    var archiveCommand: String { shellCommand + " archive-push %p" }
+    static func quoted(_ word: String) -> String { "'" + word.replacing("'", with: "'\\''") + "'" }
+
+    var archiveCommand: String { PushScript(self).archiveCommand }
 
     public func write(_ policy: BackupPolicy) throws {
         let text = try settings(policy)
@@ -51,7 +52,7 @@ public struct PgBackRest: Sendable {
         if let authority = policy.repository.certificateAuthority {
             _ = try Files.replaceIfDifferent(authorityFile, authority)
         }
-        _ = try Files.replaceIfDifferent(settingsFile, text)
+        if try Files.replaceIfDifferent(settingsFile, text) { try PushScript(self).endWorkers() }
     }
 
     func isWritten(_ policy: BackupPolicy) throws(BackupError) -> Bool {
@@ -73,8 +74,9 @@ public struct PgBackRest: Sendable {
         let cores = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         var text = "# Written by matriarchd; change it with: matriarch backup configure\n"
         text += try Self.section("global", global)
-        // A backup leaves half of the cores to Postgres.
-        for (command, workers) in [("backup", max(1, cores / 2)), ("restore", cores)] {
+        // A backup leaves half of the cores to Postgres. Pushes of WAL mostly wait for the repository.
+        let shares = [("backup", max(1, cores / 2)), ("restore", cores), ("archive-push", max(4, cores))]
+        for (command, workers) in shares {
             text += try Self.section(
                 "global:" + command, [.init("process-max", "\(min(workers, Self.mostWorkers))")])
         }
@@ -104,7 +106,10 @@ public struct PgBackRest: Sendable {
     }
 
     /// Removes the settings file with its secrets.
-    public func forget() throws { if Files.exists(directory) { try Files.removeTree(directory) } }
+    public func forget() throws {
+        try PushScript(self).endWorkers()
+        if Files.exists(directory) { try Files.removeTree(directory) }
+    }
 
     private static func place(of location: String) -> [BackupRepository.Option] {
         guard location.hasPrefix("s3://") else { return [.path("repo1-path", location)] }
@@ -149,7 +154,8 @@ public struct PgBackRest: Sendable {
                 standardOutput: .capture(limit: onLine == nil ? Self.mostOutput : 1 << 16),
                 standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)
         } catch { throw BackupError("pgBackRest can't be run: \(error)") }
-        Self.lower(child, isBulk: arguments.contains("backup") || arguments.contains("restore"))
+        let isBulk = arguments.contains("backup") || arguments.contains("restore")
+        Self.lower(child, isBulk: isBulk)
         let deadline = limit.map(Deadline.after) ?? .max
         var pending: [UInt8] = []
         let split: (ChildProcess.Stream, ArraySlice<UInt8>) -> Void = { stream, bytes in
@@ -164,7 +170,9 @@ public struct PgBackRest: Sendable {
                 if exit.isSuccess { return child.captured(.output) }
                 let error = child.captured(.error)
                 let said = error.contains("ERROR:") ? error : error + "\n" + child.captured(.output)
-                throw BackupError(exit, said: withoutSecrets(said))
+                let failure = BackupError(exit, said: withoutSecrets(said))
+                let log = isBulk ? instance.keepLog(of: "pgbackrest", withoutSecrets(said)) : ""
+                throw BackupError(failure.description + log, status: failure.status)
             }
             let isLate = Deadline.isPast(deadline)
             guard isLate || !isWanted() else { continue }
@@ -183,7 +191,7 @@ public struct PgBackRest: Sendable {
     }
 
     /// An S3 server may quote the key in its refusal, and pgBackRest prints that.
-    private func withoutSecrets(_ text: String) -> String {
+    func withoutSecrets(_ text: String) -> String {
         let lines = (try? Files.readText(settingsFile))?.split(separator: "\n") ?? []
         let secrets = BackupRepository.Name.secrets.flatMap { name in
             lines.filter { $0.utf8.starts(with: (name + "=").utf8) }

@@ -21,22 +21,27 @@ extension PgBackRest {
     }
 
     /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
-    private static let leastMinor = [14: 39, 15: 41, 16: 46, 17: 52, 18: 55]
+    private static let leastRelease = [
+        14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55],
+    ]
 
     /// - Throws: when pgBackRest is missing or too old for the local Postgres, with the way to get it.
     public func checkVersion() throws(BackupError) {
         let major = instance.version.major
-        let least = Self.leastMinor[major] ?? 39
+        let least = Self.leastRelease[major] ?? [2, 39]
+        let wanted = least.map(String.init).joined(separator: ".")
         let source = major > 15 ? "apt.postgresql.org" : "Debian or apt.postgresql.org"
-        let advice = "install pgbackrest 2.\(least) or later from \(source), or set pgbackrest_program"
+        let advice = "install pgbackrest \(wanted) or later from \(source), or set pgbackrest_program"
         let said: String
         do { said = try run(["version"], within: Self.briefLimit) } catch {
             throw BackupError("\(error): \(advice)")
         }
-        guard let found = said.firstMatch(of: #/pgBackRest (\d+)\.(\d+)\S*/#), let first = Int(found.1),
-            let second = Int(found.2)
-        else { throw BackupError("\(program) is not pgBackRest: \(advice)") }
-        guard (first, second) < (2, least) else { return }
+        guard let found = said.firstMatch(of: #/pgBackRest (\d+(?:\.\d+)+)\S*/#) else {
+            throw BackupError("\(program) is not pgBackRest: \(advice)")
+        }
+        guard found.1.split(separator: ".").compactMap({ Int($0) }).lexicographicallyPrecedes(least) else {
+            return
+        }
         throw BackupError("\(found.0) (\(program)) is too old for PostgreSQL \(major): \(advice)")
     }
 }

@@ -112,7 +112,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let archiver = try RunningArchiver(try instance.openSession(until: deadline), until: deadline)
         var outcome = Outcome()
         outcome.needsRestart = !archiver.isOn
-        let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").settingsFile)
+        let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").directory + "/")
         if archiver.isOn, !isOurs, !["", ArchiveSettings.idleCommand].contains(archiver.command) {
             outcome.ownArchiver = "archive_command"
         }
@@ -161,7 +161,12 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             if Deadline.isPast(deadline) { throw BackupError("Postgres has not taken the archive_command") }
             Deadline.pause(.milliseconds(100))
         }
-        try tool.run([PgBackRest.impatience, "--archive-timeout=60", "check"], within: .seconds(70))
+        do throws(BackupError) {
+            try tool.run([PgBackRest.impatience, "--archive-timeout=60", "check"], within: .seconds(70))
+        } catch {
+            // With this status pgBackRest says only that no segment has come.
+            throw BackupError((error.status == 82 ? PushScript(tool).lastError : nil) ?? error.description)
+        }
     }
 
     // MARK: stanzas

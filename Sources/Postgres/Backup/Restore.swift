@@ -46,22 +46,58 @@ public struct Restore {
         (self.plan, self.tool, self.purpose, self.instance) = (plan, tool, purpose, instance)
     }
 
-    /// Holds what is needed only until the goal is reached.
-    var workDirectory: String { instance.data("matriarch.restoring") }
+    /// What a restore has found out, for the operator.
+    public struct Outcome {
+        /// The time of the last transaction that was replayed, if there was one.
+        public var lastCommit: RestoreTime?
+        public var notes: [String] = []
+    }
 
-    /// Blocks, and leaves no process behind. What it wrote stays when it fails.
+    private static let workName = "matriarch.restoring"
+
+    /// Holds what is needed only until the restored Postgres is in use.
+    var workDirectory: String { instance.data(Self.workName) }
+    public var logFile: String { workDirectory + "/replay.log" }
+    private var replayedMarker: String { workDirectory + "/replayed" }
+
+    /// Which restore has copied its backup into the directory and then failed; nil for any other directory.
+    public static func unfinished(in directory: String) -> String? {
+        try? Files.readText("\(directory)/\(workName)/copied")
+    }
+
+    /// Blocks, and leaves no process behind. What it wrote stays when it fails, and the next run goes on from
+    /// there.
     ///
-    /// - Parameter isWanted: asked ten times a second; the restore fails when it says no.
-    /// - Returns: the time of the last transaction that was replayed, if there was one.
+    /// - Parameters:
+    ///   - name: says which backup and which target this is, for `unfinished`.
+    ///   - isWanted: asked ten times a second; the restore fails when it says no.
     public func run(
-        isWanted: () -> Bool, onProgress: @escaping (RestoreProgress) -> Void
-    ) throws -> RestoreTime? {
-        try Files.makeDirectory(workDirectory)
-        try copyBackup(isWanted, onProgress)
-        if purpose != .cluster { try RestoredCopy(instance).dropAgentSettings() }
-        let last = try RestoreReplay(self).run(isWanted, onProgress)
-        try Files.removeTree(workDirectory)
-        return last
+        as name: String, isWanted: () -> Bool, onProgress: @escaping (RestoreProgress) -> Void
+    ) throws -> Outcome {
+        if Self.unfinished(in: instance.dataDirectory) == nil {
+            try Files.makeDirectory(workDirectory)
+            try copyBackup(isWanted, onProgress)
+            if purpose != .cluster { try RestoredCopy(instance).dropAgentSettings() }
+            try Files.replaceDurably(workDirectory + "/copied", Array(name.utf8))
+        }
+        let settings = RestoredSettings(instance: instance)
+        var outcome = Outcome(notes: try settings.fit())
+        if Files.exists(replayedMarker) { return outcome }
+        var replay = RestoreReplay(self)
+        try replay.run(&outcome, isWanted, onProgress)
+        outcome.notes += try settings.makeRoomForPrepared(limit: replay.preparedLimit)
+        try Files.replaceDurably(replayedMarker, [])
+        return outcome
+    }
+
+    /// Gives a new cluster the rules that its origin last had, which may be newer than the backup.
+    public func keepRules(of note: RepositoryNote) throws {
+        try CopySettings(copy: instance).replaceRules(by: note.access)
+    }
+
+    /// Removes the work files of a restore that has succeeded.
+    public static func finish(in directory: String) throws {
+        try Files.removeTree("\(directory)/\(workName)")
     }
 
     /// pgBackRest puts no tablespace inside the data directory that it writes, so that one begins a level
@@ -84,7 +120,7 @@ public struct Restore {
                 onProgress(RestoreProgress(phase: .copying, bytes: bytes, totalBytes: total))
             }
         } catch { throw BackupError("backup \(plan.backup) can't be restored: \(error)") }
-        for name in try Files.list(lower) where !["lost+found", "matriarch.restoring"].contains(name) {
+        for name in try Files.list(lower) where !["lost+found", Self.workName].contains(name) {
             try Files.move("\(lower)/\(name)", to: instance.data(name))
         }
         try Files.syncDirectory(instance.dataDirectory)

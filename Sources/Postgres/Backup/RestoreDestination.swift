@@ -15,15 +15,15 @@ public struct RestoreDestination {
         return part
     }
 
-    /// - Throws: unless it is missing or empty.
+    /// - Throws: unless it is missing or empty, or holds a restore that can go on.
     public func checkEmpty() throws {
         guard !path.utf8.contains(where: { $0 < 0x20 }) else {
             throw BackupError("the directory's name has a line break or a control character")
         }
         guard Files.isDirectory(existingPart) else { throw BackupError("\(existingPart) is not a directory") }
-        guard existingPart == path, try Files.list(path).contains(where: { $0 != "lost+found" }) else {
-            return
-        }
+        guard existingPart == path, Restore.unfinished(in: path) == nil,
+            try Files.list(path).contains(where: { $0 != "lost+found" })
+        else { return }
         throw BackupError("\(path) is not empty: a restore needs a new or an empty directory")
     }
 

@@ -45,7 +45,9 @@ public struct RestoreMark: Hashable, Codable, Sendable {
             let fails =
                 try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[1]]) == ["t"]
             if fails || Deadline.isPast(deadline) {
-                let why = fails ? "archive_command fails" : "the archiver is behind"
+                let isOurs = try row("show archive_command") == [instance.pushScript.archiveCommand]
+                let cause = (isOurs ? instance.pushScript.lastError : nil).map { ": " + $0 } ?? ""
+                let why = fails ? "archive_command fails" + cause : "the archiver is behind"
                 failure = "the primary has not archived segment \(segment): \(why)"
                 return
             }

@@ -29,11 +29,13 @@ public struct RestorePlan: Hashable, Sendable {
 
     public let backup: String
     public let bytes: UInt64
-    public let goal: Goal
+    public internal(set) var goal: Goal
     public let timeline: Timeline
     /// The WAL to replay. For a time, `end` is an upper bound.
     let start: LSN
     let end: LSN
+    /// For a time: the end of the archived WAL, unless a primary has committed after that time.
+    private(set) var lastArchived: LSN?
 
     /// - Throws: for a target that can't be restored, with the nearest one that can.
     public init(to target: RestoreTarget, from source: RestoreSource, in catalog: BackupCatalog)
@@ -51,6 +53,7 @@ public struct RestorePlan: Hashable, Sendable {
             end =
                 catalog.backups(in: choice.span).first { $0.stop > choice.backup.stop }?.stop
                 ?? choice.span.to.lsn
+            if source.mark == nil { lastArchived = choice.span.to.lsn }
         case .position(let lsn):
             (choice, end) = (try chooser.choice(for: lsn), lsn)
             goal = lsn == choice.span.to.lsn ? .endOfArchive(lsn) : .position(lsn)
@@ -63,14 +66,8 @@ public struct RestorePlan: Hashable, Sendable {
         timeline = choice.span.timeline
     }
 
-    /// Says why the file system of `directory` is too small, if it is. Replay adds WAL and may add data.
-    public func lackOfRoom(at directory: String, keeping reserve: UInt64 = 0) throws -> String? {
-        let needed = bytes + min(start.behind(end) * 2, 1 << 30) + (32 << 20) + reserve
-        let free = try Files.freeBytes(at: directory)
-        guard free < needed else { return nil }
-        return "the restore needs \(BackupText.size(needed)) in \(directory), where "
-            + "\(BackupText.size(free)) are free"
-    }
+    /// An estimate: replay adds WAL and may add data.
+    public var neededBytes: UInt64 { bytes + min(start.behind(end) * 2, 1 << 30) + (32 << 20) }
 }
 
 private struct Chooser {
@@ -124,7 +121,8 @@ private struct Chooser {
         if let mark, (span.from.lsn..<span.to.lsn).contains(mark.lsn) {
             return RestoreTime(microseconds: mark.time)
         }
-        return RestoreTime(seconds: span.to.time)
+        // The archive's times are rounded down to the second.
+        return RestoreTime(seconds: span.to.time + 1)
     }
 
     private func end(of span: BackupCatalog.Span) -> String {

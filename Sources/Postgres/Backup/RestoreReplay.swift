@@ -9,13 +9,21 @@ internal import Supervision
 struct RestoreReplay {
     private let restore: Restore
     private var instance: PostgresInstance { restore.instance }
-    private var plan: RestorePlan { restore.plan }
+    private var plan: RestorePlan
+    /// The cluster may have raised `max_prepared_transactions` since the backup.
+    private(set) var preparedLimit = 1000
 
-    init(_ restore: Restore) { self.restore = restore }
+    /// Postgres' own limit for that setting, with room for the other backends.
+    private static let mostPrepared = 256_000
+    private static let mostLogBytes = 1 << 18
+
+    init(_ restore: Restore) { (self.restore, plan) = (restore, restore.plan) }
 
     /// What the server log has said so far.
     struct ServerLog {
         private var pending: [UInt8] = []
+        /// Its end.
+        private(set) var bytes: [UInt8] = []
         /// The errors of Postgres and of pgBackRest, with their details; the newest last.
         private(set) var errors: [String] = []
         /// The highest segment that came from the archive, without its timeline.
@@ -26,11 +34,15 @@ struct RestoreReplay {
         private(set) var tablespaceRecord: LSN?
 
         mutating func take(_ bytes: ArraySlice<UInt8>) {
+            self.bytes += bytes
+            if self.bytes.count > 2 * mostLogBytes { self.bytes.removeFirst(self.bytes.count - mostLogBytes) }
             let lines = (pending + bytes).split(
                 separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
             pending = Array((lines.last ?? []).prefix(1 << 16))
             for line in lines.dropLast() { take(line: String(decoding: line, as: UTF8.self)) }
         }
+
+        func says(_ words: String) -> Bool { errors.contains { $0.contains(words) } }
 
         private mutating func take(line: String) {
             if let match = line.prefixMatch(of: #/LOG:  restored log file "[0-9A-F]{8}([0-9A-F]{16})"/#) {
@@ -48,7 +60,9 @@ struct RestoreReplay {
         }
     }
 
-    func run(_ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void) throws -> RestoreTime? {
+    mutating func run(
+        _ outcome: inout Restore.Outcome, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
+    ) throws {
         let control = try ControlData.read(instance)
         let tablespaces = RestoreTablespaces(restore, segmentBytes: control.segmentBytes)
         try Files.replace(restore.workDirectory + "/hba.conf", "local all all reject\n")
@@ -56,17 +70,32 @@ struct RestoreReplay {
         try Files.replace(instance.data("recovery.signal"), "")
         try tablespaces.lock()
         var mended: Set<LSN> = []
+        preparedLimit = max(preparedLimit, control.required["max_prepared_transactions"] ?? 0)
         while true {
             let (log, exit) = try replay(control, isWanted, onProgress)
+            try Files.overwrite(restore.logFile, log.bytes)
+            outcome.lastCommit = log.lastCommit ?? outcome.lastCommit
             if let record = log.tablespaceRecord, mended.insert(record).inserted {
                 try tablespaces.redirect(createdAt: record)
-                continue
+            } else if log.says("maximum number of prepared transactions"), preparedLimit < Self.mostPrepared {
+                preparedLimit = min(preparedLimit * 16, Self.mostPrepared)
+            } else if case .time(let time) = plan.goal, let end = plan.lastArchived,
+                log.says("recovery ended before configured"), Self.end(of: log, control) ?? .zero >= end
+            {
+                // Postgres stops at a time only when it meets a later commit.
+                plan.goal = .endOfArchive(end)
+                outcome.notes.append("the archive has no transaction after \(time), so all of it is restored")
+            } else {
+                try RestoreTablespaces.unlock(in: instance.dataDirectory)
+                try judge(log, exit, control)
+                return try tablespaces.removeDropped()
             }
-            try RestoreTablespaces.unlock(in: instance.dataDirectory)
-            try judge(log, exit, control)
-            try tablespaces.removeDropped()
-            return log.lastCommit
         }
+    }
+
+    /// The end of the last segment that came from the archive.
+    private static func end(of log: ServerLog, _ control: ControlData) -> LSN? {
+        start(ofSegment: log.segment, control).map { LSN($0.bytes + control.segmentBytes) }
     }
 
     /// - Returns: no exit if Postgres was promoted and then stopped cleanly.
@@ -115,7 +144,7 @@ struct RestoreReplay {
     /// Postgres takes a segment that it can't fetch for the end of the archive, so only the goal tells a
     /// hole from success.
     private func judge(_ log: ServerLog, _ exit: ChildProcess.Exit?, _ control: ControlData) throws {
-        let read = Self.start(ofSegment: log.segment, control).map { LSN($0.bytes + control.segmentBytes) }
+        let read = Self.end(of: log, control)
         var isReached = log.hasStoppedAtTarget
         if case .endOfArchive(let end) = plan.goal { isReached = (read ?? .zero) >= end }
         if isReached, exit == nil { return }
@@ -128,8 +157,6 @@ struct RestoreReplay {
     }
 
     private func settings(_ control: ControlData) -> [(String, String)] {
-        // The cluster may have raised the limit since the backup, and replay needs a place for each.
-        let prepared = max(control.required["max_prepared_transactions"] ?? 0, 1000)
         let isTest = restore.purpose == .test
         let own = [
             ("data_directory", instance.dataDirectory), ("listen_addresses", ""), ("port", "5432"),
@@ -139,7 +166,7 @@ struct RestoreReplay {
             ("ident_file", restore.workDirectory + "/ident.conf"),
             // A hot standby would need as many connections and workers as the primary had.
             ("hot_standby", "off"), ("max_connections", "20"), ("superuser_reserved_connections", "0"),
-            ("max_wal_senders", "0"), ("max_prepared_transactions", String(prepared)),
+            ("max_wal_senders", "0"), ("max_prepared_transactions", String(preparedLimit)),
             ("shared_buffers", isTest ? "32MB" : "128MB"), ("fsync", isTest ? "off" : "on"),
             ("max_wal_size", "\(max(512, (control.segmentBytes >> 20) * 2))MB"), ("wal_keep_size", "0"),
             ("autovacuum", "off"), ("restart_after_crash", "off"), ("log_line_prefix", ""),

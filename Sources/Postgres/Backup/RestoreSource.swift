@@ -12,6 +12,10 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     private var forks: [Position] = []
     /// Nil without a cluster.
     private var timeline: Timeline?
+    /// Nil from an agent of release 0.3.
+    private var systems: [UInt64]?
+    /// Those that the last major upgrade has named, which a rollback has left unused.
+    private var programs: PostgresPrograms?
 
     private enum CodingKeys: String, CodingKey {
         case location = "location"
@@ -21,35 +25,45 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         case systemIdentifier = "system_identifier"
         case forks = "forks"
         case timeline = "timeline"
+        case systems = "systems"
+        case programs = "programs"
     }
 
     public init(_ repository: BackupRepository, of document: ClusterDocument?) {
         (location, stanza) = (repository.location, repository.stanza)
         guard let cluster = document.flatMap({ BackupCatalog.Cluster($0, archived: nil) }) else { return }
-        (systemIdentifier, timeline) = (cluster.systemIdentifier, cluster.timeline)
+        (systemIdentifier, timeline, systems) = (cluster.systemIdentifier, cluster.timeline, cluster.systems)
+        programs = document?.upgrade.map { PostgresPrograms(major: $0.to, directory: $0.programs) }
         forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
     }
 
-    /// The same repository, for backups that are not part of the cluster's present history.
-    public var withoutCluster: RestoreSource {
+    /// Reads the repository, and chooses version, backup and goal. Blocks.
+    ///
+    /// - Parameters:
+    ///   - major: the version to take where several would do.
+    ///   - directory: where the chosen version's programs are; nil has them looked for.
+    /// - Returns: the plan, the tool with the programs of the chosen version, and that version's note.
+    public func plan(
+        to target: RestoreTarget, major: Int? = nil, programsIn directory: String? = nil, by tool: PgBackRest,
+        isWanted: @escaping () -> Bool
+    ) throws -> (plan: RestorePlan, tool: PgBackRest, note: RepositoryNote?) {
+        var cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
+        cluster?.systems = systems ?? []
+        let all = try BackupCatalog.read(tool, cluster: cluster, withFormer: true, isWanted: isWanted)
+        let catalog = try all.version(for: target, major: major)
         var source = self
-        (source.mark, source.systemIdentifier, source.forks, source.timeline) = (nil, nil, [], nil)
-        return source
-    }
-
-    /// Reads the repository, and checks that this node's Postgres can run on what it holds.
-    public func catalog(_ tool: PgBackRest, major: Int? = nil, isWanted: @escaping () -> Bool) throws
-        -> BackupCatalog
-    {
-        let cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
-        let catalog = try BackupCatalog.read(tool, cluster: cluster, major: major, isWanted: isWanted)
-        let own = try DataDirectory.binaryVersion(tool.instance)
-        guard own == catalog.version else {
-            throw BackupError(
-                "the backups are of Postgres \(catalog.version), but \(tool.instance.binDirectory) has "
-                    + "Postgres \(own): set postgres_bin_directory to version \(catalog.version)'s")
+        if catalog.systemIdentifier != all.systemIdentifier { source.mark = nil }
+        let plan: RestorePlan
+        do throws(BackupError) { plan = try RestorePlan(to: target, from: source, in: catalog) } catch {
+            throw BackupError(error.description + all.spans(besides: catalog))
         }
-        return catalog
+        guard let wanted = Int(catalog.version),
+            try directory != nil || DataDirectory.binaryVersion(tool.instance) != catalog.version
+        else { return (plan, tool, catalog.note) }
+        let place = directory ?? (programs?.major == wanted ? programs?.directory : nil)
+        let instance = try tool.instance.withPrograms(PostgresPrograms(major: wanted, directory: place))
+        let other = PgBackRest(instance, stanza: tool.stanza, directory: tool.directory)
+        return (plan, other, catalog.note)
     }
 }
 

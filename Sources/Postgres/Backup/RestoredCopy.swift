@@ -21,9 +21,13 @@ public struct RestoredCopy {
             ("max_logical_replication_workers", "0"), ("max_worker_processes", "0"),
             // The machine's memory and log files are the member's.
             ("shared_buffers", "128MB"), ("huge_pages", "off"), ("logging_collector", "off"),
-            ("log_destination", "stderr"), ("allow_in_place_tablespaces", "on"),
+            ("log_destination", "stderr"), ("allow_in_place_tablespaces", "on"), ("unix_socket_group", ""),
+            ("min_dynamic_shared_memory", "0"),
         ]
-        return always + (instance.version.major == 14 ? [("stats_temp_directory", "pg_stat_tmp")] : [])
+        // Subscriptions that are newer than the backup need a place for their progress.
+        let origins = instance.version.major < 18 ? "max_replication_slots" : "max_active_replication_origins"
+        return always + [(origins, "1000")]
+            + (instance.version.major == 14 ? [("stats_temp_directory", "pg_stat_tmp")] : [])
     }
 
     public var logFile: String { instance.data("server.log") }
@@ -59,6 +63,8 @@ public struct RestoredCopy {
                 ("unix_socket_directories", socketDirectory.map { "\"\($0)\"" } ?? ""),
                 ("unix_socket_permissions", "0700"),
             ])
+        // The errors of an earlier attempt must not be taken for this one's.
+        try Files.overwrite(logFile, [])
         // pg_ctl hands its arguments to a shell, and keeps them for a restart.
         let environment = Self.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
         let starter = try ChildProcess.spawn(
@@ -68,8 +74,8 @@ public struct RestoredCopy {
             standardError: .discard)
         guard starter.wait()?.isSuccess != true else { return }
         try stop()
-        let said = PostgresInstance.lastLines((try? Files.readText(logFile)) ?? "pg_ctl failed")
-        throw BackupError("the restored Postgres did not start: \(said)")
+        let said = PostgresInstance.errorLines((try? Files.readText(logFile)) ?? "pg_ctl failed")
+        throw BackupError("the restored Postgres did not start: \(said) (log: \(logFile))")
     }
 
     /// Overrides the paths that postgresql.conf names. Otherwise the directory may be moved.

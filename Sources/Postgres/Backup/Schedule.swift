@@ -13,7 +13,9 @@ extension BackupSchedule {
     {
         guard isAutomatic else { return nil }
         let past = catalog.backups.filter { $0.began <= now + Self.clockTolerance }
-        guard let full = past.last(where: { $0.kind == .full }) else { return (.full, now) }
+        guard !catalog.beginsAnew, let full = past.last(where: { $0.kind == .full }) else {
+            return (.full, now)
+        }
         // An incremental backup is the operator's own addition, and puts off nothing.
         let last = past.last { $0.kind != .incremental } ?? full
         let nextFull = time(after: full.began, every: fullSeconds)
@@ -114,6 +116,8 @@ extension BackupCatalog {
     /// The summary for the document, without what the catalog can't know.
     public var record: BackupRecord {
         var record = BackupRecord()
+        record.foreignTimelines =
+            foreignTimelines.isEmpty ? nil : foreignTimelines.suffix(BackupRecord.mostForeign)
         record.newest = newest.map { .init(label: $0.label, ended: $0.ended) }
         // Later backups build on a full one also when its own WAL is gone.
         record.newestFull = backups.last { $0.kind == .full }.map { .init(label: $0.label, ended: $0.ended) }

@@ -36,9 +36,11 @@ public struct Verify: Sendable {
 
     private let instance: PostgresInstance
     private let member: String
+    private let diskLimit: Int?
 
-    public init(_ instance: PostgresInstance, member: String) {
-        (self.instance, self.member) = (instance, member)
+    /// - Parameter diskLimit: the cluster's `disk_read_only_at`, which the test's files must not reach.
+    public init(_ instance: PostgresInstance, member: String, diskLimit: Int? = nil) {
+        (self.instance, self.member, self.diskLimit) = (instance, member, diskLimit)
     }
 
     private var directory: String { instance.dataDirectory + ".verify" }
@@ -64,24 +66,29 @@ public struct Verify: Sendable {
         defer { removeLeftovers() }
         var (backup, failure): (String?, String?)
         var lacksRoom: String?
+        var log = ""
         do {
-            let tool = PgBackRest(instance, stanza: source.stanza)
-            let plan = try RestorePlan(
-                to: .latest, from: source, in: try source.catalog(tool, isWanted: isWanted))
+            let (plan, tool, _) = try source.plan(
+                to: .latest, by: PgBackRest(instance, stanza: source.stanza), isWanted: isWanted)
             backup = plan.backup
-            lacksRoom = try plan.lackOfRoom(at: Files.directory(of: directory), keeping: Self.reserve)
+            let room = DiskRoom(
+                at: Files.directory(of: directory), beside: instance, limit: diskLimit, keeping: Self.reserve)
+            lacksRoom = try room.lack(of: plan.neededBytes, for: "the restore")
             if lacksRoom == nil {
                 try Files.makeDirectory(directory)
                 let restore = Restore(plan, from: tool, into: Restore.resolved(directory), for: .test)
+                log = restore.logFile
                 _ = try restore.run(
+                    as: "a test",
                     isWanted: {
-                        if (try? Files.freeBytes(at: directory)) ?? .max < Self.reserve {
-                            lacksRoom = "the disk of \(directory) was about to fill up"
-                        }
+                        lacksRoom = lacksRoom ?? room.exhaustion
                         return lacksRoom == nil && isWanted()
                     }, onProgress: onProgress)
             }
-        } catch { failure = "\(error)" }
+        } catch {
+            let kept = (try? Files.readText(log)).map { instance.keepLog(of: "restore-test", $0) }
+            failure = "\(error)".prefix(BackupRecord.mostTextBytes - 200) + (kept ?? "")
+        }
         if let lacksRoom { return VerifyNews(member: member, refusal: lacksRoom, isLasting: true) }
         guard isWanted() else { return VerifyNews(member: member, refusal: "the test was called off") }
         var news = VerifyNews(member: member)

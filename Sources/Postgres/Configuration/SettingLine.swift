@@ -90,7 +90,7 @@ struct SettingLine {
     }
 
     /// Nil for a line that is no include.
-    private func includedFiles(beside path: String) throws(SystemError) -> [String]? {
+    func includedFiles(beside path: String) throws(SystemError) -> [String]? {
         let place = value.hasPrefix("/") ? value : "\(Files.directory(of: path))/\(value)"
         switch name {
         case "include": return [place]

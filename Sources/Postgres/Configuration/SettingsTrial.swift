@@ -58,6 +58,36 @@ extension PostgresInstance {
         return trial
     }
 
+    /// Whether this member's stopped Postgres would start and let clients in with all that the cluster sets.
+    public func trialOfStart(with settings: [PostgresSetting], _ access: AccessPolicy?, within time: Duration)
+        -> SettingsTrial
+    {
+        var trial = SettingsTrial()
+        let (server, name) = (TrialServer(self, within: time), "PostgreSQL \(version.major)")
+        do {
+            let shared = data(ClusterSettingsFile.name)
+            let former = Files.exists(shared) ? try SettingLine.all(in: shared).compactMap(\.name) : []
+            // With any change the trial leaves out the rules that the member last ran with.
+            let start = DryStart(server, after: .init(set: settings, reset: former + ["hba_file"]))
+            if let why = try start.failure() ?? objection(toModulesOf: start)
+                ?? objection(toSessionsOf: start, until: server.deadline)
+            {
+                trial.objection = "\(name): \(why). If the cluster sets that, run `matriarch config reset`"
+                return trial
+            }
+            guard let client = try access.map({ try ClientRules($0) }) else { return trial }
+            try client.check(on: version)
+            switch server.load(client) {
+            case .loaded: break
+            case .refused(let error): throw error
+            case .unknown(let reason): trial.obstacle = reason
+            }
+        } catch let error as AccessError {
+            trial.objection = "\(name) can't load \(error). Correct that with `matriarch access set`"
+        } catch { trial.obstacle = "\(error)" }
+        return trial
+    }
+
     /// A fault that the member has without the change too is no objection: it would block other repairs.
     private func objection(to change: DryStart.Change, by server: TrialServer) throws -> String? {
         let start = DryStart(server, after: change)

@@ -34,6 +34,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var replicationTLS: ReplicationTLS?
     /// The value of `pgbackrest_program`; nil has the program searched for.
     public var backupProgram: String?
+    /// Keeps the output of programs that have failed; nil has none kept.
+    public var logDirectory: String?
     /// Tells the cluster secret with which the agent started from any other (`CopyOrigin.mark`).
     public var secretMark: String?
 
@@ -111,7 +113,7 @@ public struct PostgresInstance: Hashable, Sendable {
             until: BootClock.now() + limit * 1_000_000_000)
         guard exit.isSuccess else {
             let said = error.isEmpty ? output : error
-            throw PostgresError.refused(name, "\(exit): \(Self.lastLines(said))")
+            throw PostgresError.refused(name, "\(exit): \(Self.errorLines(said))")
         }
         return output
     }
@@ -121,11 +123,6 @@ public struct PostgresInstance: Hashable, Sendable {
         var variables = ChildProcess.ownEnvironment.filter { !$0.key.hasPrefix("PG") }
         variables["LC_ALL"] = "C"
         return variables
-    }
-
-    static func lastLines(_ text: String) -> String {
-        text.split(whereSeparator: \.isNewline).suffix(4).map { SecretSettings.hidden(in: $0) }
-            .joined(separator: " | ")
     }
 }
 

@@ -56,11 +56,9 @@ extension PostgresInstance {
     }
 
     /// The same instance with the programs of this major version.
-    public func withPrograms(ofMajor major: Int) throws -> PostgresInstance {
+    func withPrograms(_ programs: PostgresPrograms) throws -> PostgresInstance {
         var other = self
-        other.binDirectory = try find(
-            PostgresPrograms(major: major),
-            remedy: "install it here, or set postgres_bin_directory to its programs")
+        other.binDirectory = try find(programs)
         return other
     }
 

@@ -109,7 +109,8 @@ struct ReleasedFiles {
             "WAL still goes to the backup repository, by \(tool.settingsFile). If you move the data "
                 + "directory, change pg1-path there, or pg_wal fills",
             "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
-                + "pgbackrest --config=\(tool.settingsFile.asShellWord) --stanza=\(tool.stanza) backup",
+                + "\(tool.program.asShellWord) --config=\(tool.settingsFile.asShellWord) "
+                + "--stanza=\(tool.stanza) backup",
         ]
     }
 }

@@ -60,7 +60,7 @@ struct ReleasedSettings {
             ("unix_socket_directories", socket.contains(",") ? "\"\(socket)\"" : socket),
             ("synchronous_standby_names", names),
         ]
-        if let backupTool { all.append(("archive_command", backupTool.archiveCommand)) }
+        if let backupTool { all.append(("archive_command", backupTool.shellCommand + " archive-push %p")) }
         return all
     }
 

@@ -18,7 +18,7 @@ extension OperationContext {
         var outcome = PostgresOutcome(
             result: result, report: Self.report(by: statusQuery), slots: found.slots)
         (outcome.archive, outcome.hasLostHold) = (found.archive, found.hasLostHold)
-        outcome.diskSurvey = found.diskSurvey
+        (outcome.diskSurvey, outcome.fitsClone) = (found.diskSurvey, found.fitsClone)
         return outcome
     }
 
@@ -28,6 +28,7 @@ extension OperationContext {
         var archive: ArchiveOutcome?
         var hasLostHold = false
         var diskSurvey: String?
+        var fitsClone: Bool?
     }
 
     private func perform(_ order: PostgresOrder, _ found: inout Findings) throws -> PostgresOutcome.Result {
@@ -49,6 +50,8 @@ extension OperationContext {
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
+        case .makeRoom(let plan) where plan.source != nil:
+            found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)
         case .makeRoom(let plan): try MakeRoom(plan: plan).run(in: self, survey: &found.diskSurvey)
         case .upgrade(let plan): try UpgradeStep(plan: plan, context: self).run()
         }

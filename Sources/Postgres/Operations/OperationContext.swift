@@ -55,6 +55,7 @@ struct OperationContext {
             throw PostgresError.refused(doing, "Postgres runs in it: it must be stopped first")
         }
         try requireNoOtherPostmaster(doing)
+        try instance.pushScript.endWorkers()
     }
 
     /// The agent neither changes files under a Postgres that somebody else started nor stops it.

@@ -36,11 +36,13 @@ public final class SpaceProbe: Sendable {
     }
 
     private static func disks(of instance: PostgresInstance) -> [DiskUse] {
+        let holdsReplacedData = Files.exists(instance.previousDirectory)
         // A directory is missing while a clone or a rewind replaces it.
-        instance.dataPaths.compactMap { path in
+        return instance.dataPaths.compactMap { path in
             guard let space = try? Files.space(at: path) else { return nil }
             var disk = DiskUse(path: path, usedBytes: space.used, freeBytes: space.free)
             (disk.usedInodes, disk.freeInodes) = (space.usedInodes, space.freeInodes)
+            if holdsReplacedData { disk.holdsReplacedData = true }
             return disk
         }
     }

@@ -44,6 +44,12 @@ final class StatusQuery {
     /// The report is dated from its beginning. A slow one would otherwise replace the report of an operation
     /// that has ended meanwhile, with facts from before that end.
     func look() -> PostgresReport? {
+        let report = lookOnce()
+        // An operation may have exchanged the files between two of the readings.
+        return report?.unusable == nil ? report : lookOnce()
+    }
+
+    private func lookOnce() -> PostgresReport? {
         let began = Self.now
         upkeep = (false, false)
         // This is read first: the stage changes before the data does, and the servers of pg_upgrade are not

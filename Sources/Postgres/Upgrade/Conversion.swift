@@ -10,6 +10,8 @@ struct Conversion {
     private var instance: PostgresInstance { context.instance }
     private var files: UpgradeFiles { UpgradeFiles(instance: instance) }
     private var roleFile: String { files.place.directory + "/role" }
+    /// Exists if the old version archives its WAL.
+    private var archiveMarker: String { files.place.directory + "/archives" }
 
     /// Runs beside the running primary. The checkpoint at its end keeps the stop short.
     func prepare() throws {
@@ -28,6 +30,7 @@ struct Conversion {
         )
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
+        if source.archives { try Files.replaceDurably(archiveMarker, []) }
         try Checkpoint(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
     }
@@ -54,6 +57,11 @@ struct Conversion {
             throw PostgresError.refused(doing, "\(files.place.directory) is not as it was prepared")
         }
         try context.requireStopped(doing)
+        // A clean stop ends the last segment and runs the archiver once more.
+        if Files.exists(archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
+            throw PostgresError.refused(
+                "the WAL from \(name) on is not archived", "repair the archive, and upgrade again")
+        }
         let control = try ControlData.read(instance)
         let new = try newCluster(record, as: Files.readText(roleFile))
         try files.advance(&record, to: .converting)

@@ -8,6 +8,8 @@ struct ScratchCluster {
 
     private static let programTimeout = Duration.seconds(3600)
     private static let startTimeout = Duration.seconds(60)
+    /// With the name of its log it fits into a finding and into the document.
+    private static let longestFailure = 750
     static let quietSettings = [
         ("listen_addresses", ""), ("max_worker_processes", "0"), ("max_logical_replication_workers", "0"),
         ("autovacuum", "off"), ("lc_messages", "C"),
@@ -18,10 +20,12 @@ struct ScratchCluster {
     /// Makes nothing but the place's directories.
     init(_ name: String, in place: ScratchPlace, programs: String, port: Int, role: String) throws {
         for directory in [place.directory, place.sockets] { try Files.makeDirectory(directory) }
-        instance = PostgresInstance(
+        var instance = PostgresInstance(
             dataDirectory: "\(place.directory)/\(name)", binDirectory: programs,
             runtimeDirectory: place.sockets, socketDirectory: place.sockets, port: port, listenAddresses: "",
             clusterName: name, adminRole: role)
+        instance.logDirectory = place.logDirectory
+        self.instance = instance
     }
 
     /// An empty cluster for a rehearsal, which keeps little WAL.
@@ -75,14 +79,16 @@ struct ScratchCluster {
     }
 
     private func failure(of server: ChildProcess, _ doing: String) -> PostgresError {
-        .refused(doing, PostgresInstance.lastLines(server.captured(.error)))
+        .refused(doing, instance.cause(ofFailed: "postgres", saying: server.captured(.error)))
     }
 
     /// - Returns: what the program said.
     @discardableResult
     func run(_ name: String, _ arguments: [String]) throws -> String {
         let (isSuccess, said) = try instance.attempt(name, arguments, within: Self.programTimeout)
-        guard isSuccess else { throw PostgresError.refused(name, PostgresInstance.lastLines(said)) }
+        guard isSuccess else {
+            throw PostgresError.refused(name, instance.cause(ofFailed: name, saying: said))
+        }
         return said
     }
 
@@ -108,18 +114,34 @@ struct ScratchCluster {
     }
 
     /// What `pg_upgrade` said after its last step that went well, and the files that it points to. Those are
-    /// gone when the operator reads this.
+    /// gone when the operator reads this, so they go into the kept log.
     private func upgradeFailure(_ said: String) throws -> String {
         let lines = said.split(separator: "\n").reversed().prefix { !$0.hasSuffix(" ok") }.reversed()
-        var text = lines.filter { $0 != "Failure, exiting" }.joined(separator: " ")
-        for match in text.matches(of: #/[^\s"]+\.(?:txt|log)/#) {
-            let path = match.0.hasPrefix("/") ? String(match.0) : "\(place)/\(match.0)"
+        var (text, log) = (lines.filter { $0 != "Failure, exiting" }.joined(separator: " "), said)
+        for name in Set(text.matches(of: #/[^\s"]+\.(?:txt|log)/#).map(\.0)).sorted() {
+            let path = name.hasPrefix("/") ? String(name) : "\(place)/\(name)"
             guard Files.exists(path) else { continue }
-            let content = try Files.readText(path, limit: 64 << 20).split(separator: "\n")
-            let shown = path.hasSuffix(".txt") ? content.prefix(20) : content.suffix(8)
-            text = text.replacing(match.0, with: "[\(shown.joined(separator: "; "))]")
+            let content = try Files.readText(path, limit: 64 << 20)
+            let shown =
+                path.hasSuffix(".txt")
+                ? content.split(separator: "\n").prefix(20).joined(separator: "; ") : Self.cause(in: content)
+            text = text.replacing(name, with: "[\(shown)]")
+            log += "\n\(name):\n\(content)"
         }
-        return text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        let words = text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        return words.prefix(Self.longestFailure) + instance.keepLog(of: "pg_upgrade", log)
+    }
+
+    /// `pg_restore` names the database, the object and the error, and then prints the whole statement.
+    private static func cause(in log: String) -> String {
+        guard let error = log.firstMatch(of: #/pg_restore: error: (?:could not execute query: )?(.*)/#) else {
+            return PostgresInstance.errorLines(log)
+        }
+        let before = log[..<error.range.lowerBound]
+        let object = before.matches(of: #/pg_restore: creating (.*)/#).last?.1
+        let database = before.matches(of: #/connecting to new database (".*")/#).last?.1
+        return [object.map(String.init), database.map { "in database \($0)" }].compactMap { $0 }
+            .joined(separator: " ") + ": \(error.1)"
     }
 }
 

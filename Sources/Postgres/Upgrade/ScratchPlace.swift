@@ -6,11 +6,13 @@ struct ScratchPlace {
     let directory: String
     /// Not in `directory`, whose path may be too long for a socket.
     let sockets: String
+    let logDirectory: String?
 
     private static let endTimeout = Duration.seconds(60)
 
     init(_ name: String, beside member: PostgresInstance) {
         (directory, sockets) = ("\(member.dataDirectory).\(name)", "\(member.runtimeDirectory)/\(name)")
+        logDirectory = member.logDirectory
     }
 
     func remove() throws {

@@ -75,7 +75,7 @@ public struct UpgradeCheck: Sendable {
     {
         let programs = try newPrograms(of: major, in: directory)
         let source = try readSource()
-        if rehearses { report.findings += source.objections }
+        if rehearses { report.findings += try source.objections + archiveObjections(source) }
         try removeLeftovers()
         try checkRoom(for: source)
         let new = try ScratchCluster("new", beside: instance, programs: programs, like: source)
@@ -118,14 +118,17 @@ public struct UpgradeCheck: Sendable {
     }
 
     private func checkRoom(for source: UpgradeSource) throws {
-        let parent = Files.directory(of: instance.dataDirectory)
-        let (needed, space) = (2 * source.catalogBytes + Self.spareBytes, try Files.space(at: parent))
-        // Percentages are rounded up, so the limit is reached a point early.
-        let usable = (space.used + space.free) / 100 * UInt64(diskLimit.map { $0 - 1 } ?? 100)
-        let free = usable - min(usable, space.used)
-        guard free < needed else { return }
-        let below = diskLimit.map { " below disk_read_only_at (\($0)%)" } ?? ""
-        throw PostgresError.refused(
-            "the check needs \(needed >> 20) MB in \(parent)", "\(free >> 20) MB are free\(below): make room")
+        let room = DiskRoom(
+            at: Files.directory(of: instance.dataDirectory), beside: instance, limit: diskLimit)
+        if let lack = try room.lack(of: 2 * source.catalogBytes + Self.spareBytes, for: "the check") {
+            throw PostgresError.refused(lack, "make room")
+        }
+    }
+
+    /// The WAL of the old version can't be archived after the upgrade, so the archiver is tried now.
+    private func archiveObjections(_ source: UpgradeSource) throws -> [Finding] {
+        guard source.archives, let failure = try RestoreMark(on: instance).failure else { return [] }
+        let remedy = "repair the archive first: the upgrade would lose the WAL that waits"
+        return [Finding(.alarm, "archive", failure, remedy: remedy)]
     }
 }

@@ -112,7 +112,7 @@ struct UpgradeFiles {
         let (exit, _, error) = try ChildProcess.run(
             program, arguments, environment: environment, until: Deadline.after(.seconds(3600)))
         guard exit.isSuccess else {
-            throw PostgresError.refused(program, "\(exit): \(PostgresInstance.lastLines(error))")
+            throw PostgresError.refused(program, "\(exit): \(PostgresInstance.errorLines(error))")
         }
     }
 }

@@ -15,6 +15,8 @@ struct UpgradeSource {
     /// What the control file and the WAL record, and slots need. Standbys and slots depend on these values.
     let recordedSettings: [SettingLine]
     let archiveMode: [SettingLine]
+    /// Whether WAL goes into an archive that keeps it.
+    let archives: Bool
     /// The settings of Postgres itself that a file sets, each with its file and line.
     let settings: [(name: String, place: String)]
     /// The libraries that sessions or the archiver load, each list with the file or the owner that sets it.
@@ -68,6 +70,12 @@ struct UpgradeSource {
             """
         ).map { SettingLine($0[0], $0[1]) }
         archiveMode = try rows("show archive_mode").map { SettingLine("archive_mode", $0[0]) }
+        archives = try rows(
+            """
+            select current_setting('archive_command'), coalesce(current_setting('archive_library', true), '')
+            where current_setting('archive_mode') <> 'off'
+            """
+        ).contains { !ArchiveCommand.doesNothing($0[0]) || !$0[1].isEmpty }
         settings = try rows(
             """
             select name, sourcefile || ':' || sourceline from pg_file_settings

@@ -95,7 +95,9 @@ struct UpgradeStep {
             let (isSuccess, said) = try instance.attempt(
                 "vacuumdb", ["--all", "--analyze-in-stages", "--no-password", server] + kept,
                 within: nil, context.cancellation)
-            guard isSuccess else { throw PostgresError.refused("vacuumdb", PostgresInstance.lastLines(said)) }
+            guard isSuccess else {
+                throw PostgresError.refused("vacuumdb", instance.cause(ofFailed: "vacuumdb", saying: said))
+            }
             context.verified.note(analyzedUpgrade: plan.id)
         }
         try repository.get()

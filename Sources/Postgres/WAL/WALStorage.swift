@@ -71,33 +71,33 @@ struct WALStorage {
         Files.isSame(instance.adoptedDirectory + "/pg_wal", path)
     }
 
-    private static func holdsWAL(_ directory: String) throws -> Bool {
+    static func holdsWAL(_ directory: String) throws -> Bool {
         try PostgresFiles.names(in: directory, as: "pg_wal").contains {
             WALNames.timeline(ofSegment: $0) != nil
         }
     }
 
     /// Makes the wanted directory ready to take WAL. WAL there that the data directory does not link to is
-    /// set aside until this member streams.
-    func claim() throws {
+    /// set aside.
+    ///
+    /// - Returns: where that WAL is now, as a message for the operator.
+    func claim() throws -> String? {
         try check()
-        guard let path = wanted else { return }
+        guard let path = wanted else { return nil }
         let mode = (try? Files.mode(of: instance.dataDirectory)) ?? 0o700
         try Files.makeDirectories(path, mode: mode)
-        guard instance.walDirectory != nil else { return }
+        guard instance.walDirectory != nil else { return nil }
+        var message: String?
         if isMoveDue {
             if isAdopted(path) {
                 throw PostgresError.refused(
                     "\(path) holds the WAL of \(instance.adoptedDirectory)", "move both away")
             }
-            let previous = "\(path)/\(Self.previousName)"
-            let isLeftover = Files.exists("\(path)/\(Self.stagingName)") || Files.exists(previous)
-            if !isLeftover, try Self.holdsWAL(path) {
-                try PostgresFiles.move("pg_wal", from: path, to: previous)
-            }
+            message = try OrphanedWAL(in: path, of: instance).setAside()
             try PostgresFiles.remove("pg_wal", in: path)
         }
         try Files.replaceIfDifferent("\(path)/\(Self.ownerName)", instance.dataDirectory + "\n")
+        return message
     }
 
     // MARK: moving it
@@ -111,13 +111,14 @@ struct WALStorage {
         try removeOld()
         guard let path = instance.walDirectory else { return nil }
         let staging = "\(path)/\(Self.stagingName)"
+        let kept: String?
         do {
-            try claim()
+            kept = try claim()
             if isMoveDue { try copy(to: path, markedBy: staging) }
         } catch {
             return isMoveDue ? "the WAL stays where it is: \(error)" : "\(error)"
         }
-        let message = isMoveDue ? "the WAL is moved to \(path)" : nil
+        let message = isMoveDue ? "the WAL is moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
         try switchLink()
         try Files.removeTree(staging)
         return message

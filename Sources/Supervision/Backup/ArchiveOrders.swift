@@ -19,8 +19,31 @@ public struct ArchiveOutcome: Hashable, Codable, Sendable {
     public var failure: String?
     /// WAL of former primaries that no reachable member has. It is reported once, and passed over.
     public var missing: String?
+    public var lag: ArchiveLag?
 
     public init(upTo: LSN, nextAt: LSN) { (self.upTo, self.nextAt) = (upTo, nextAt) }
+}
+
+/// How far the archive is behind the primary. The keys are those of the status.
+public struct ArchiveLag: Hashable, Codable, Sendable {
+    /// The complete segments that wait for the archiver.
+    public var segments: Int
+    /// For how long the oldest of them has waited.
+    public var seconds: Int64
+    /// The loss of all members would cost the commits of at most so many seconds. Nil without an
+    /// `archive_timeout`, since a segment may then stay incomplete for any time.
+    public var rpoSeconds: Int64?
+
+    private enum CodingKeys: String, CodingKey {
+        case segments = "segments"
+        case seconds = "seconds"
+        case rpoSeconds = "rpo_seconds"
+    }
+
+    public init(segments: Int, seconds: Int64, archiveTimeout: Int64) {
+        (self.segments, self.seconds) = (segments, seconds)
+        rpoSeconds = archiveTimeout > 0 ? seconds + archiveTimeout : nil
+    }
 }
 
 /// What a member keeps of the WAL that the archive may lack.
@@ -37,11 +60,16 @@ public struct ArchiveNews: Hashable, Codable, Sendable {
     public var upTo: Position?
     /// Why archiving has been failing for a while.
     public var failure: String?
+    /// Nil before the first round, and from a primary of release 0.3.
+    public var lag: ArchiveLag?
 
     private enum CodingKeys: String, CodingKey {
         case upTo = "complete_to"
         case failure = "failure"
+        case lag = "lag"
     }
 
-    public init(upTo: Position?, failure: String? = nil) { (self.upTo, self.failure) = (upTo, failure) }
+    public init(upTo: Position?, failure: String? = nil, lag: ArchiveLag? = nil) {
+        (self.upTo, self.failure, self.lag) = (upTo, failure, lag)
+    }
 }

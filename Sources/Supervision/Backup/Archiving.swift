@@ -17,30 +17,31 @@ struct Archiving: Sendable {
     private(set) var upTo: Position?
     /// The failure that the primary has raised an alarm for.
     private(set) var failure: String?
+    private var lag: ArchiveLag?
     /// On the primary: its last round since Postgres started or was promoted.
     private(set) var lastRound: (at: Instant, nextAt: LSN, failingSince: Instant?)?
 
-    var news: ArchiveNews? { isOn == true ? ArchiveNews(upTo: upTo, failure: failure) : nil }
+    var news: ArchiveNews? { isOn == true ? ArchiveNews(upTo: upTo, failure: failure, lag: lag) : nil }
 
     mutating func heard(_ beacon: Beacon) {
         // A primary that is not open yet may not know whether its Postgres archives.
         guard let news = beacon.archive else { return beacon.opened ? turnedOff() : () }
-        (isOn, upTo, failure) = (true, news.upTo ?? upTo, news.failure)
+        (isOn, upTo, failure, lag) = (true, news.upTo ?? upTo, news.failure, news.lag)
     }
 
     mutating func primaryReported(archives: Bool) { if archives { isOn = true } else { turnedOff() } }
 
-    mutating func becomingPrimary() { (lastRound, failure) = (nil, nil) }
+    mutating func becomingPrimary() { (lastRound, failure, lag) = (nil, nil, nil) }
 
     /// Timeline numbers of an earlier generation may stand for other WAL now.
     mutating func generationChanged() { upTo = nil }
 
-    private mutating func turnedOff() { (isOn, upTo, failure, lastRound) = (false, nil, nil, nil) }
+    private mutating func turnedOff() { (isOn, upTo, failure, lastRound, lag) = (false, nil, nil, nil, nil) }
 
     mutating func roundEnded(_ outcome: ArchiveOutcome, on timeline: Timeline, at now: Instant) {
         guard isOn == true else { return }
         let since = outcome.failure == nil ? nil : lastRound?.failingSince ?? now
-        lastRound = (now, outcome.nextAt, since)
+        (lastRound, lag) = ((now, outcome.nextAt, since), outcome.lag)
         upTo = Position(timeline: timeline, lsn: outcome.upTo)
         failure = since.flatMap { now - $0 >= Self.patience ? outcome.failure?.bounded : nil }
     }
@@ -88,6 +89,15 @@ extension Node {
     private var archivedByAnyWord: LSN? {
         let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
         return ([archiving.upTo] + others).compactMap(archived(by:)).max()
+    }
+
+    /// On the primary: the archive may still lack WAL from before the segment in which its timeline began.
+    var isFormerWALUnarchived: Bool {
+        guard archiving.isOn == true, let fork = document?.activeLineages.first?.switchLSN else {
+            return false
+        }
+        let segment = health.report?.walSegmentBytes ?? 16 << 20
+        return archiving.lastRound == nil || (archiving.upTo?.lsn ?? .zero).behind(fork) >= segment
     }
 
     var archiveHold: ArchiveHold? {

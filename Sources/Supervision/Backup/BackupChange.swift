@@ -67,6 +67,8 @@ extension Node {
             if let newest = found.newest, newest.ended > before?.newest?.ended ?? 0 {
                 record(.backup, .notice, "backup \(newest.label) is complete")
             }
+            let foreign = found.foreignTimelines?.filter { $0 > document.maximumTimeline } ?? []
+            if !foreign.isEmpty { record(.backup, .warning, BackupRecord.text(ofForeign: foreign)) }
             if let gap = found.gap, before?.gap == nil { record(.archiveGap, .alarm, gap) }
             if let why = found.failure, before?.failure == nil { record(.backupFails, .alarm, why) }
             if let late = found.overdue, before?.overdue == nil { record(.backupOld, .alarm, late) }
@@ -100,6 +102,8 @@ extension ClusterDocument {
             (found.gap, found.failure) = (found.gap?.bounded, found.failure?.bounded)
             found.overdue = found.overdue?.bounded
             next.backupRecord = found
+            let near = found.foreignTimelines?.filter { $0 <= maximumTimeline &+ BackupRecord.longestSkip }
+            next.maximumTimeline = max(maximumTimeline, near?.max() ?? 0)
         case .verified(var test, _):
             test.failure = test.failure?.bounded
             next.backupVerification = test

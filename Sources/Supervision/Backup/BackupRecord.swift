@@ -26,6 +26,8 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public var failure: String?
     /// Which backup is older than the schedule allows.
     public var overdue: String?
+    /// The timelines that copies of the cluster have archived. No promotion takes their numbers.
+    public var foreignTimelines: [Timeline]?
 
     private enum CodingKeys: String, CodingKey {
         case newest = "newest"
@@ -34,9 +36,18 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         case gap = "gap"
         case failure = "failure"
         case overdue = "overdue"
+        case foreignTimelines = "foreign_timelines"
     }
 
     public init() {}
+
+    /// How many foreign timelines a record names, and how many numbers a promotion skips for them.
+    public static let (mostForeign, longestSkip) = (32, Timeline(1000))
+
+    public static func text(ofForeign timelines: [Timeline]) -> String {
+        "a copy of the cluster has archived timeline \(timelines.map(String.init).joined(separator: ", ")) "
+            + "into the repository. No promotion or restore uses it; start copies with archive_mode = off"
+    }
 }
 
 /// The last restore test (`matriarch backup verify`).

@@ -63,7 +63,12 @@ extension Rule {
             node.postgres.state == .stopped && node.hasUsableData && !node.isLeader
                 && node.startObstacle != nil
         },
-        action: { .wait($0.startObstacle) })
+        action: { node in
+            let advice =
+                ". Enlarge the disk, or drop data on the primary: this member is then cloned again by itself"
+            let isFull = node.hasFullDisk && node.storageHang == nil && !node.isPrimaryOnRecord
+            return .wait(node.startObstacle.map { isFull ? $0 + advice : $0 })
+        })
 }
 
 extension Node {

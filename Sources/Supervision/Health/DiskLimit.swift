@@ -86,7 +86,8 @@ extension Node {
         guard let own = ownFullness else { return document.fullDisk }
         let standbys = document.members.compactMap { member -> Fullness? in
             guard member.id != me, member.region == document.primaryRegion, isReachable(member.id),
-                let heard = report(of: member.id)?.report, heard.dataState == .valid
+                let heard = report(of: member.id)?.report, heard.dataState == .valid,
+                heard.holdsReplacedData != true
             else { return nil }
             return Fullness(
                 of: member.id, percent: heard.diskPercent, walFreeBytes: heard.walFreeBytes, limit: limit)

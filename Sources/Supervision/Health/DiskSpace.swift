@@ -11,6 +11,9 @@ public struct DiskUse: Hashable, Codable, Sendable {
     public var usedInodes: UInt64 = 0
     public var freeInodes: UInt64 = 0
 
+    /// The member still keeps the data that a clone has replaced, and is about to remove it.
+    public var holdsReplacedData: Bool?
+
     /// With fewer free inodes Postgres can't write a checkpoint.
     private static let leastInodes: UInt64 = 8
 
@@ -42,6 +45,8 @@ public struct RoomPlan: Hashable, Codable, Sendable {
     public var checkpoints: Bool
     /// The operator's role, while the transactions of all other roles must not write; nil otherwise.
     public var onlyWriter: String?
+    /// Set while Postgres is stopped: the round only finds out whether this primary's data would fit.
+    public var source: Upstream?
 }
 
 /// What a member remembers of its fullest disk (protocol: A disk that fills).
@@ -61,6 +66,7 @@ struct DiskSpace: Sendable {
     private(set) var isSaving = false
     /// What the last round has found; empty when it failed, and nil before the first.
     private(set) var survey: String?
+    var full = FullStandby()
     private var lastRound: Instant?
     private var lastCheckpoint: Instant?
     private var samples: (older: Sample, newer: Sample, last: Sample)?

@@ -244,6 +244,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var hasLostHold = false
     /// After `makeRoom`: what takes the disk space and what grows, for people.
     public var diskSurvey: String?
+    /// After `makeRoom` with a source: a clone of it would have room in the place of the data.
+    public var fitsClone: Bool?
 
     public init(result: Result, report: PostgresReport, slots: SlotReport? = nil) {
         self.result = result

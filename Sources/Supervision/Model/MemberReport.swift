@@ -36,6 +36,8 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var walFreeBytes: UInt64?
     /// `DiskUse.percent` of the member's fullest disk; nil when unknown.
     public var diskPercent: Int?
+    /// See `DiskUse.holdsReplacedData`.
+    public var holdsReplacedData: Bool?
     /// Logical slots of the primary that would be lost if this member led now; nil when none would.
     public var unprotectedSlots: [String]?
     /// The revision of the primary's slot list that this member has, or 0; nil from an agent of release 0.2.
@@ -89,6 +91,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
         case pendingRestart = "pendingRestart"
         case walFreeBytes = "walFreeBytes"
         case diskPercent = "diskPercent"
+        case holdsReplacedData = "holdsReplacedData"
         case unprotectedSlots = "unprotectedSlots"
         case heardSlots = "heardSlots"
         case asksToLoadSlots = "asksToLoadSlots"

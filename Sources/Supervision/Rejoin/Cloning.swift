@@ -131,6 +131,7 @@ extension Node {
 
     mutating func giveUpData(_ record: DataRecord, because reason: String) {
         rejoin.dataGivenUp(for: record.state)
+        space.full.dataGivenUp()
         self.record(record.state == .rewinding ? .rewinding : .cloning, .notice, "\(me): \(reason)")
         write(record)
     }

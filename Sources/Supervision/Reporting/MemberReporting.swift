@@ -37,13 +37,14 @@ extension Node {
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes
         report.diskPercent = health.report?.disk?.percent
+        report.holdsReplacedData = health.report?.disk?.holdsReplacedData
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
         if let job = jobs.foreground, job.order.kind == .clone,
             job.progress?.hasPrefix(ClonePlan.waiting) != true
         {
             report.copying = true
         }
-        if isWALRemoved { report.asksToCopy = true }
+        if isWALRemoved || asksToCloneForRoom { report.asksToCopy = true }
         if postgres.state == .standby, postgres.report?.unpromotable != nil { report.isReplayHeld = true }
         if let wanted = settings.wantedRegion, let document, wanted != document.primaryRegion {
             report.wantedRegion = wanted

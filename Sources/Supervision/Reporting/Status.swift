@@ -23,7 +23,7 @@ extension Node {
         report.pausedMillisecondsLeft = pauseLeft?.milliseconds
         report.overrides = document.overrides
         report.scheduled = document.scheduled
-        report.readOnly = document.fullDisk
+        (report.readOnly, report.diskReadOnlyAt) = (document.fullDisk, document.diskReadOnlyAt)
         report.upgrade = upgradeStatus(document)
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)

@@ -148,6 +148,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var scheduled: [ScheduledCommand]?
     /// Set while applications' writes are refused for lack of disk space.
     public var readOnly: FullDisk?
+    /// The setting, in per cent; nil when it is off.
+    public var diskReadOnlyAt: Int?
     /// Nil in a cluster that has had no major upgrade.
     public var upgrade: UpgradeStatus?
 
@@ -161,6 +163,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case pausedMillisecondsLeft = "paused_ms_left"
         case blockages = "blocked_by"
         case readOnly = "read_only"
+        case diskReadOnlyAt = "disk_read_only_at"
         case upgrade = "upgrade"
     }
 
@@ -205,6 +208,7 @@ extension StatusReport {
         try keys.encode(backup, forKey: .backup)
         try keys.encode(scheduled ?? [], forKey: .scheduled)
         try keys.encode(readOnly, forKey: .readOnly)
+        try keys.encodeIfPresent(diskReadOnlyAt, forKey: .diskReadOnlyAt)
         try keys.encode(upgrade, forKey: .upgrade)
     }
 }

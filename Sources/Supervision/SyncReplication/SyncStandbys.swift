@@ -228,7 +228,9 @@ extension Node {
                 document?.leastAcknowledgements == 0
                 ? "commits are not replicated synchronously, and a failover must wait for this member"
                 : "writes wait"
-            record(.durability, .alarm, "no synchronous standby answers \(me): \(what)")
+            // The leader that commits a rollback leaves all to the reserve.
+            let alone = holdsOtherSystem ? durability.current.members.first ?? me : me
+            record(.durability, .alarm, "no synchronous standby answers \(alone): \(what)")
         } else {
             let first = last.mode == durability.mode ? "" : "from now on no acknowledged write is lost: "
             let need = durability.current.acknowledgements

@@ -47,6 +47,10 @@ extension Node {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if let reason = document.unfinishedUpgrade { return .refused(reason) }
         if isPaused { return .refused("the cluster is paused: run `matriarch resume` first") }
+        if let failure = archiving.failure {
+            return .refused("the upgrade would lose WAL that is not archived: \(failure)")
+        }
+        if isFormerWALUnarchived { return .tryAgain("the WAL of a former primary is still being archived") }
         guard isOpen, isClusterSettled, let system = document.systemIdentifier,
             let present = postgres.report?.version.flatMap({ Int($0.prefix { $0.isNumber }) })
         else { return .tryAgain("the voters or the synchronous standbys are being changed") }

@@ -76,11 +76,9 @@ struct RestoreCommand {
         let own = request.repository == nil ? try askAgent() : nil
         let process = try RestoreProcess(configuration)
         RestoreProcess.catchSignals()
-        let instance = try request.major.map(instance.withPrograms) ?? instance
         if let own {
-            let source = request.major == nil ? own : own.withoutCluster
-            return try restore(
-                request, from: source, PgBackRest(instance, stanza: own.stanza), destination, process)
+            let tool = PgBackRest(instance, stanza: own.stanza)
+            return try restore(request, from: own, tool, destination, process)
         }
         guard var repository = request.repository else { return }
         // In memory, and only for as long as the restore takes.
@@ -192,17 +190,21 @@ struct RestoreCommand {
         if request.copy != nil, source.location.hasPrefix("/") {
             try destination.checkApart(from: instance, and: [source.location])
         }
-        let catalog: BackupCatalog
+        let chosen: (plan: RestorePlan, tool: PgBackRest, note: RepositoryNote?)
         do {
-            catalog = try source.catalog(tool, major: request.major, isWanted: RestoreProcess.isWanted)
+            chosen = try source.plan(
+                to: request.target, major: request.major,
+                programsIn: conversation.invocation["bin-directory"], by: tool,
+                isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
             throw request.repository.map(error.explained) ?? error
         }
-        let plan = try RestorePlan(to: request.target, from: source, in: catalog)
-        let existing = try process.asOperator { destination.existingPart }
-        if let lack = try process.asOperator({ try plan.lackOfRoom(at: existing) }) {
-            throw BackupError(lack)
-        }
+        let plan = chosen.plan
+        // A new cluster has no clients yet, and may be the only way back.
+        let work = try RestoreWork(
+            "backup \(plan.backup) with \(request.targetFlag)", into: destination, by: process,
+            beside: instance, diskLimit: request.copy == nil ? nil : diskLimit)
+        try work.check(needing: plan.neededBytes)
         var receipt = Receipt(
             backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
             directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
@@ -213,49 +215,30 @@ struct RestoreCommand {
                 + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
         if !receipt.isDryRun {
             let restore = Restore(
-                plan, from: tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
-            try filling(destination, below: existing, process) {
+                plan, from: chosen.tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
+            try work.run(log: restore.logFile) { isWanted in
                 let meter = RestoreMeter(conversation)
                 defer { meter.end() }
-                let last = try restore.run(isWanted: RestoreProcess.isWanted, onProgress: meter.show)
-                receipt.lastTransaction = last?.description
-                receipt.lines = last.map { ["the last transaction that was restored is of \($0)"] } ?? []
+                let outcome = try restore.run(as: work.name, isWanted: isWanted, onProgress: meter.show)
+                receipt.lastTransaction = outcome.lastCommit?.description
+                let last = outcome.lastCommit.map { ["the last transaction that was restored is of \($0)"] }
+                receipt.lines = outcome.notes + (last ?? [])
+                if request.copy == nil, let note = chosen.note { try restore.keepRules(of: note) }
                 receipt.lines +=
                     try request.copy.map { try start(restore, in: destination.path, port: $0.port) }
-                    ?? adopt(destination.path, by: tool.instance)
+                    ?? adopt(destination.path, by: chosen.tool.instance)
             }
         }
         if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: receipt) }
         receipt.lines.forEach(conversation.tell)
     }
 
-    /// Creates the directory, and takes all back if the work fails.
-    private func filling(
-        _ destination: RestoreDestination, below existing: String, _ process: RestoreProcess,
-        _ work: () throws -> Void
-    ) throws {
-        try process.asOperator {
-            try destination.checkEmpty()
-            try destination.make(for: process.user)
-        }
-        // A second restore into the directory must not remove the files of the first.
-        let lock = Files.isDirectory(destination.path) ? try Files.lockDirectory(destination.path) : nil
-        defer { withExtendedLifetime(lock) {} }
-        if lock != nil { try destination.checkEmpty() }
-        do {
-            guard lock != nil else {
-                throw BackupError("\(OwnUser.name) may not enter the directories above it")
-            }
-            try work()
-        } catch {
-            var left = "no Postgres runs there, and what was restored is removed"
-            do {
-                try Restore.empty(destination.path)
-                try process.asOperator { try destination.unmake(below: existing) }
-            } catch { left = "no Postgres runs there; remove what is left (\(error))" }
-            let why = RestoreProcess.isWanted() ? "\(error)" : "the restore was interrupted"
-            throw BackupError("\(why)\n\(destination.path): \(left)")
-        }
+    /// The cluster's `disk_read_only_at`, or without an agent this node's.
+    private var diskLimit: Int? {
+        let json = conversation.answer(to: .status).json
+        guard let status = json.flatMap({ try? JSONDecoder().decode(StatusReport.self, from: Data($0)) })
+        else { return configuration.diskReadOnlyAt }
+        return status.diskReadOnlyAt
     }
 
     private func start(_ restore: Restore, in directory: String, port: UInt16) throws -> [String] {
@@ -265,6 +248,7 @@ struct RestoreCommand {
             try copy.stop()
             throw BackupError("the restore was interrupted")
         }
+        try Restore.finish(in: directory)
         let (path, user) = (Self.quoted(directory), Self.quoted(OwnUser.name))
         let local = "psql -h \(path) -p \(port) -U \(Self.quoted(configuration.adminRole)) postgres"
         return [
@@ -278,7 +262,9 @@ struct RestoreCommand {
 
     private func adopt(_ directory: String, by restoring: PostgresInstance) throws -> [String] {
         try instance.keepPrograms(of: restoring)
-        return try CopyAdoption(of: directory, by: instance).run() + [
+        let notes = try CopyAdoption(of: directory, by: instance).run()
+        try Restore.finish(in: configuration.dataDirectory + ".adopted")
+        return notes + [
             "now start matriarchd here, and then on the other members, which join the new cluster",
             "its backups need a repository of their own: keep the old one as it is",
         ]

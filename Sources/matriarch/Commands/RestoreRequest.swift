@@ -13,8 +13,16 @@ struct RestoreRequest {
     let copy: (directory: String, port: UInt16)?
     /// Nil for the cluster's own.
     let repository: BackupRepository?
-    /// Nil for the version that the repository has last had.
+    /// Nil for the version that was the cluster's at the target.
     let major: Int?
+
+    var targetFlag: String {
+        switch target {
+        case .time(let time): "--to-time '\(time)'"
+        case .position(let lsn): "--to-lsn \(lsn)"
+        case .latest: "--latest"
+        }
+    }
 
     init(_ invocation: Invocation) throws(Problem) {
         guard ["to-time", "to-lsn", "latest"].count(where: invocation.has) == 1 else {
@@ -37,6 +45,9 @@ struct RestoreRequest {
         major = invocation["major"].flatMap { Int($0) }
         if let text = invocation["major"], !(10...99).contains(major ?? 0) {
             throw Problem(description: "--major '\(text)': must be a major version of PostgreSQL, such as 15")
+        }
+        if invocation["bin-directory"]?.hasPrefix("/") == false {
+            throw Problem(description: "--bin-directory must be an absolute path")
         }
         copy = try Self.copy(invocation)
         if !invocation.has("repository"),

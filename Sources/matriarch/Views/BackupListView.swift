@@ -8,6 +8,8 @@ struct BackupListView {
 
     init(_ report: CatalogReport, now: Int64) { (self.report, self.now) = (report, now) }
 
+    private var hasVersions: Bool { report.backups.contains { $0.major != report.major } }
+
     var lines: [String] {
         let parts = [["Repository \(report.repository). Times are in UTC."], backups, spans, notes]
         return Array(parts.filter { !$0.isEmpty }.joined(separator: [""]))
@@ -20,10 +22,10 @@ struct BackupListView {
                 backup.label, backup.kind.rawValue, BackupText.time(backup.ended), "\(backup.timeline)",
                 "\(backup.stop)", BackupText.size(backup.bytes), BackupText.size(backup.storedBytes),
                 Self.state(of: backup),
-            ]
+            ] + (hasVersions ? [backup.major.map(String.init) ?? ""] : [])
         }
-        return TextTable.lines(
-            [["BACKUP", "TYPE", "ENDED", "TIMELINE", "LSN", "SIZE", "STORED", "STATE"]] + rows)
+        let head = ["BACKUP", "TYPE", "ENDED", "TIMELINE", "LSN", "SIZE", "STORED", "STATE"]
+        return TextTable.lines([head + (hasVersions ? ["MAJOR"] : [])] + rows)
     }
 
     private static func state(of backup: BackupCatalog.Backup) -> String {
@@ -35,7 +37,8 @@ struct BackupListView {
     private var spans: [String] {
         report.spans.map {
             "Can be restored from \(BackupText.time($0.from.time)) to \(BackupText.time($0.to.time)) "
-                + "(\($0.from.lsn) to \($0.to.lsn), timeline \($0.timeline))"
+                + "(\($0.from.lsn) to \($0.to.lsn), timeline \($0.timeline)"
+                + (hasVersions ? ", PostgreSQL \($0.major ?? 0))" : ")")
         } + report.gaps.map { "Gap: \($0)" }
     }
 
@@ -43,6 +46,12 @@ struct BackupListView {
         var lines: [String] = []
         if report.gap != nil {
             lines.append("WARNING: no restore reaches the present until a new backup is taken")
+        }
+        if hasVersions, !report.backups.contains(where: { $0.major == report.major }) {
+            lines.append("WARNING: no restore reaches the present until this version has a backup")
+        }
+        if let foreign = report.foreignTimelines, !foreign.isEmpty {
+            lines.append("WARNING: " + BackupRecord.text(ofForeign: foreign))
         }
         if let failure = report.archiveFailure { lines.append("WARNING: WAL is not archived: \(failure)") }
         lines += [report.failure, report.overdue].compactMap { $0.map { "WARNING: \($0)" } }

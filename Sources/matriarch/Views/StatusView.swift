@@ -113,6 +113,7 @@ struct StatusView {
 
     private var backups: [String] {
         (report.backupSummary.map { screen.hang("Backups \($0)", behind: "") } ?? [])
+            + (report.archiveSummary.map { screen.hang("Archive: \($0)", behind: "") } ?? [])
             + report.backupTroubles.flatMap { screen.hang($0.text, behind: screen.paint("Backups: ", .bad)) }
     }
 

@@ -8,8 +8,9 @@ import Supervision
 
 /// Serves `matriarch backup create` and `matriarch backup list` on any member.
 final class BackupHandler {
-    /// Asks the primary to read the repository now. Every other question is a ticket, as JSON.
-    private static let readAgain = "read"
+    /// Ask the primary to read the repository now, or only its timelines. Every other question is a ticket,
+    /// as JSON.
+    private static let (readAgain, timelines) = ("read", "timelines")
     private static let notConfigured = "backups are not set up: see `matriarch backup configure --help`"
     /// In nanoseconds: the time between two questions to the primary, and how long it may stay away.
     private static let pollInterval: Int64 = 250_000_000
@@ -54,10 +55,20 @@ final class BackupHandler {
             keeper.readAgain()
             return say("")
         }
+        if matter == Self.timelines { return keeper.lookForTimelines { say("") } }
         guard let ticket = try? JSONDecoder().decode(BackupKeeper.Ticket.self, from: Data(matter.utf8)),
             let json = try? ControlCall.json(keeper.progress(of: ticket))
         else { return }
         say(String(decoding: json, as: UTF8.self))
+    }
+
+    /// Before a switchover: the next timeline must not be one that a copy has archived. A repository that
+    /// does not answer delays the switchover by two seconds.
+    func lookForTimelines(_ done: @escaping () -> Void) {
+        guard node.document?.backup != nil else { return done() }
+        var pending: (() -> Void)? = done
+        loop.at(BootClock.now() + 2_000_000_000) { pending.take()?() }
+        askPrimary(Self.timelines) { _ in pending.take()?() }
     }
 
     /// Called after each step of the node, so it must cost next to nothing.
@@ -131,9 +142,9 @@ final class BackupHandler {
         let cluster = BackupCatalog.Cluster(document, archived: status.archive?.upTo)
         let instance = node.configuration.postgresInstance
         listing = BackupJob.start("backup-list", on: loop) { job throws(BackupError) in
-            try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: "pgbackrest-list") {
-                job.isWanted
-            }
+            try BackupCatalog.read(
+                policy, instance, cluster: cluster, scratchName: "pgbackrest-list", withFormer: true
+            ) { job.isWanted }
         } then: { [self] _, result in
             listing = nil
             switch result {
@@ -143,7 +154,9 @@ final class BackupHandler {
                     catalog, backup, archive: status.archive, at: WallClock.now().seconds)
                 for call in calls { call.reply(report) }
                 let (found, known) = (catalog.record, backup.record)
-                if found.gap != known?.gap || found.newest != known?.newest {
+                if found.gap != known?.gap || found.newest != known?.newest
+                    || found.foreignTimelines != known?.foreignTimelines
+                {
                     askPrimary(Self.readAgain) { _ in }
                 }
             }

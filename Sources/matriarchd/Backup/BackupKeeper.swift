@@ -42,9 +42,15 @@ final class BackupKeeper {
         var wasPastFork = false
         var backupFailure: String?
         var readingFailure: String?
+        var noteFailure: String?
+        /// When the archive is looked at for foreign timelines next.
+        var lookAt: Int64 = 0
+        /// The note is not pushed again before this time.
+        var noteAt: Int64 = 0
     }
 
     private static let readingInterval: Int64 = 180
+    private static let lookInterval: Int64 = 30
     private static let mostTickets = 64
 
     private let node: any NodeView
@@ -55,8 +61,12 @@ final class BackupKeeper {
     /// They outlive a duty until their processes are gone, so that no two run at once.
     private var backup: BackupJob?
     private var reading: BackupJob?
+    private var looking: BackupJob?
+    private var noting: BackupJob?
     private var outcomes: [(ticket: String, progress: BackupProgress)] = []
     private var timer: TimerID?
+    /// A new one may mean new access rules for the note.
+    private var securityRevision: Int?
     private var isSubmitting = false
     private var isStopped = false
 
@@ -71,10 +81,12 @@ final class BackupKeeper {
         if policy != nil, isStopped || node.openPrimary != me || node.document?.switchover != nil {
             policy = nil
         }
+        let revision = node.document?.security?.revision
+        if duty != nil, revision != securityRevision { wake(in: 0) }
+        securityRevision = revision
         guard policy != duty?.policy else { return }
         if duty?.attempt != nil { Log.notice("the running backup is broken off, and will be taken up again") }
-        backup?.cancel()
-        reading?.cancel()
+        for job in [backup, reading, looking, noting] { job?.cancel() }
         duty = policy.map { Duty(policy: $0) }
         wake(in: 0)
     }
@@ -138,6 +150,8 @@ final class BackupKeeper {
             read(document, archive, isPastFork: isPastFork)
         }
         let isRecorded = record(over: document.backupRecord)
+        if duty?.lookAt ?? .max <= Self.seconds { lookForTimelines {} }
+        pushNote(of: document)
         if backup == nil, duty?.attempt == nil { startBackup(mayPlan: archive != nil) }
         wake(in: isRecorded && (isPastFork || archive?.failure != nil) ? 5 : 1)
     }
@@ -155,7 +169,7 @@ final class BackupKeeper {
         // A gap on a former timeline can't be told from WAL that is still on its way.
         if !duty.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
         // The document cuts a longer text, and the two would differ for ever.
-        record.failure = (duty.backupFailure ?? duty.readingFailure).map {
+        record.failure = (duty.backupFailure ?? duty.readingFailure ?? duty.noteFailure).map {
             String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
         }
         record.overdue = duty.policy.schedule.overdue(record, at: WallClock.now().seconds)
@@ -166,6 +180,57 @@ final class BackupKeeper {
             self?.isSubmitting = false
         }
         return false
+    }
+
+    // MARK: Between two readings
+
+    /// Has the document skip the timelines that a copy has archived since the last reading.
+    ///
+    /// - Parameter done: called when that is proposed, or can't be found out.
+    func lookForTimelines(_ done: @escaping () -> Void) {
+        guard looking == nil, let policy = duty?.policy, let archive = duty?.catalog?.archive else {
+            return done()
+        }
+        duty?.lookAt = Self.seconds + Self.lookInterval
+        let tool = PgBackRest(node.configuration.postgresInstance, stanza: policy.repository.stanza)
+        looking = BackupJob.start("backup-timelines", on: loop) { job throws(BackupError) in
+            try BackupCatalog.timelines(in: archive, tool) { job.isWanted }
+        } then: { [self] job, result in
+            looking = nil
+            defer { done() }
+            // The next reading reports a repository that can't be read.
+            guard job.isWanted, let document = node.document, case .success(let found) = result else {
+                return
+            }
+            let known = duty?.catalog?.foreignTimelines ?? []
+            let all = Set(known + found.filter { $0 > document.maximumTimeline }).sorted()
+            duty?.catalog?.foreignTimelines = all
+            if all != known { _ = record(over: document.backupRecord) }
+        }
+    }
+
+    private func pushNote(of document: ClusterDocument) {
+        guard noting == nil, let duty, let catalog = duty.catalog, catalog.archive != nil,
+            duty.noteAt <= Self.seconds
+        else { return }
+        let note = RepositoryNote(document, after: catalog.note)
+        guard note != catalog.note else {
+            self.duty?.noteFailure = nil
+            return
+        }
+        let tool = PgBackRest(node.configuration.postgresInstance, stanza: duty.policy.repository.stanza)
+        noting = BackupJob.start("backup-note", on: loop) { job throws(BackupError) in
+            try note.push(by: tool) { job.isWanted }
+        } then: { [self] job, result in
+            noting = nil
+            guard job.isWanted else { return }
+            switch result {
+            case .success: self.duty?.catalog?.note = note
+            case .failure(let error):
+                self.duty?.noteFailure = "the access rules can't be saved in the repository: \(error)"
+                self.duty?.noteAt = Self.seconds + Self.lookInterval
+            }
+        }
     }
 
     // MARK: Reading the catalog
@@ -193,7 +258,8 @@ final class BackupKeeper {
         switch result {
         case .success(let catalog):
             (duty.catalog, duty.readingFailure, duty.failedReadings) = (catalog, nil, 0)
-            duty.readAt = Self.seconds + max(Self.readingInterval, 20 * took)
+            // The primary is about to tell the repository of a change of version.
+            duty.readAt = Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
         case .failure(let error):
             (duty.catalog, duty.readingFailure) = (nil, error.description)
             duty.readAt =
@@ -219,7 +285,7 @@ final class BackupKeeper {
             duty.attempt = Attempt(
                 due: (kind, false), tickets: duty.waiting.filter { $0.kind == kind }.map(\.id))
             duty.waiting.removeAll { $0.kind == kind }
-        } else if mayPlan, duty.readAt != nil, let catalog = duty.catalog,
+        } else if mayPlan, duty.readAt != nil, let catalog = duty.catalog, catalog.archive != nil,
             let due = duty.planner.due(catalog, duty.policy.schedule, at: Self.now)
         {
             (duty.attempt, reason) = (Attempt(due: (due.kind, due.isRepair), tickets: []), due.reason)

@@ -183,7 +183,7 @@ final class RepositoryHandler {
             let reason = results.refusal?.reason ?? "the cluster has no primary"
             change.call.fail(
                 .tryAgain,
-                "the settings are changed, but no WAL has arrived yet (see the server log): \(reason)")
+                "the settings are changed, but no WAL has arrived yet: \(reason)")
         }
     }
 }

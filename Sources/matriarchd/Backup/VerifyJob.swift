@@ -43,7 +43,8 @@ final class VerifyJob {
             outcome = VerifyNews(member: me, refusal: source?.whyNoMark ?? RestoreHandler.noBackups)
             return
         }
-        let (test, shared) = (Verify(node.configuration.postgresInstance, member: me), shared)
+        let (instance, shared) = (node.configuration.postgresInstance, shared)
+        let test = Verify(instance, member: me, diskLimit: node.document?.diskReadOnlyAt)
         let work: @Sendable () -> VerifyNews = {
             test.run(
                 source, to: mark, isWanted: { shared.isWanted.load(ordering: .relaxed) },

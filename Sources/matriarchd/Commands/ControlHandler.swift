@@ -90,7 +90,7 @@ final class ControlHandler: ControlServerDelegate {
         case .upgrade: helpers.upgrade.take(call)
         case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments["dry-run"] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
-        case .upgradeRollback: call.submit(.upgrade(request: .rollBack(dryRun: arguments["dry-run"] != nil)))
+        case .upgradeRollback: helpers.rollback.take(call)
         case .release: call.submit(.release(dryRun: arguments["dry-run"] != nil))
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:

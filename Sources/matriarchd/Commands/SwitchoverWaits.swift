@@ -35,11 +35,14 @@ final class SwitchoverWaits {
 
     private let node: any NodeView
     private let loop: EventLoop
+    private let backups: BackupHandler
     var request: NodeRequest = { _, _ in }
     /// Records that a wish was given up.
     var tell: (String) -> Void = { _ in }
 
-    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+    init(node: any NodeView, loop: EventLoop, backups: BackupHandler) {
+        (self.node, self.loop, self.backups) = (node, loop, backups)
+    }
 
     private var me: MemberID { node.settings.member.id }
 
@@ -49,7 +52,7 @@ final class SwitchoverWaits {
     func submit(_ wish: Wish) {
         wish.primary = node.openPrimary
         wish.wasPrimaryOnRecord = node.document?.primaryMember == me
-        attempt(wish)
+        backups.lookForTimelines { [self] in attempt(wish) }
     }
 
     private func attempt(_ wish: Wish) {

@@ -18,13 +18,14 @@ final class PeerQuestionHandler {
     private let accounts: AccountHandler
     private let backups: Backups
     private let upgrade: UpgradeHandler
+    private let rollback: RollbackHandler
     private let checks: ChecksHandler
 
     init(
         node: any NodeView, sender: EnvelopeSender, journal: EventJournal, doctor: Doctor,
         settings: SettingsHandler, inquiries: Inquiries, proxyHandler: ProxyQuestionHandler,
         access: AccessHandler, sessions: SessionsHandler, accounts: AccountHandler, backups: Backups,
-        upgrade: UpgradeHandler, checks: ChecksHandler
+        upgrade: UpgradeHandler, rollback: RollbackHandler, checks: ChecksHandler
     ) {
         self.node = node
         self.sender = sender
@@ -34,7 +35,7 @@ final class PeerQuestionHandler {
         self.inquiries = inquiries
         self.proxyHandler = proxyHandler
         (self.access, self.sessions, self.accounts) = (access, sessions, accounts)
-        (self.backups, self.upgrade, self.checks) = (backups, upgrade, checks)
+        (self.backups, self.upgrade, self.rollback, self.checks) = (backups, upgrade, rollback, checks)
     }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -63,6 +64,7 @@ final class PeerQuestionHandler {
         case .restore: backups.restorer.answerPeer(matter, say)
         case .upgradeCheck: upgrade.answerPeer(matter, say)
         case .upgradeFile: upgrade.parcels.answerPeer(matter, say)
+        case .rollback: rollback.test { [weak self] in self?.reply(id, $0, on: channel) }
         case nil:
             guard let question = ProxyQuestion(text) else { return }
             proxyHandler.answer(question) { [weak self] in self?.reply(id, text: $0.text, on: channel) }

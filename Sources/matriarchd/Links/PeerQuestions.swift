@@ -38,6 +38,8 @@ final class PeerQuestions {
         case upgradeCheck = "upgrade-check"
         /// Asks the primary of a major upgrade for a piece of what it has packed for the standbys.
         case upgradeFile = "upgrade-file"
+        /// Asks the reserve of a major upgrade whether it would serve after a rollback.
+        case rollback = "rollback"
     }
 
     struct Answer {

@@ -20,6 +20,7 @@ struct Helpers {
     let accounts: AccountHandler
     let backups: Backups
     let upgrade: UpgradeHandler
+    let rollback: RollbackHandler
     let switchovers: SwitchoverWaits
     let schedule: ScheduleKeeper
     let questionHandler: PeerQuestionHandler
@@ -44,11 +45,12 @@ struct Helpers {
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
         backups = Backups(node: node, loop: loop, peers: peers)
         upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
-        switchovers = SwitchoverWaits(node: node, loop: loop)
+        rollback = RollbackHandler(node: node, loop: loop, peers: peers)
+        switchovers = SwitchoverWaits(node: node, loop: loop, backups: backups.keeper)
         schedule = ScheduleKeeper(node: node, loop: loop, switchovers: switchovers)
         questionHandler = PeerQuestionHandler(
             node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
             inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
-            accounts: accounts, backups: backups, upgrade: upgrade, checks: checks)
+            accounts: accounts, backups: backups, upgrade: upgrade, rollback: rollback, checks: checks)
     }
 }

@@ -17,6 +17,7 @@ extension Configuration {
             clusterName: clusterName, adminRole: adminRole)
         instance.programsFile = ProgramsFile(stateDirectory: stateDirectory, setting: namedBinDirectory)
         instance.walDirectory = walDirectory
+        instance.logDirectory = stateDirectory + "/logs"
         instance.tuningMemory = tuningMemory
         instance.backupProgram = pgbackrestProgram
         instance.operatorRole = operatorRole

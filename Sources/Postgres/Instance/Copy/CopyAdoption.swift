@@ -57,7 +57,7 @@ public struct CopyAdoption {
     /// - Throws: why the data is not ready.
     public func run() throws -> [String] {
         try check()
-        let settings = CopySettings(copy: copy, finalPath: instance.dataDirectory)
+        let settings = CopySettings(copy: copy)
         try note(try settings.notes() + slotNotes() + Self.passwordNotes)
         try setAsideOldData()
         let identifier = SystemIdentifier(copy)

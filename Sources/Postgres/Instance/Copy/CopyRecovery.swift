@@ -28,7 +28,7 @@ struct CopyRecovery {
             standardOutput: .capture(limit: 1 << 20), standardError: .capture(limit: 1 << 16),
             deathSignal: SIGKILL)
         guard child.wait()?.isSuccess == true, try ControlData.read(copy).state == .shutDown else {
-            let said = PostgresInstance.lastLines(child.captured(.error))
+            let said = copy.cause(ofFailed: "postgres", saying: child.captured(.error))
             throw PostgresError.refused(
                 doing,
                 "Postgres can't recover it: \(said). A copy must hold the data and the WAL of one instant")

@@ -4,8 +4,6 @@ internal import Supervision
 /// Takes out of a copy's configuration all that leads to its origin, and keeps the rest.
 struct CopySettings {
     let copy: PostgresInstance
-    /// Where the data directory will be when the operator reads the notes.
-    let finalPath: String
 
     /// With these Postgres would use the origin's archive, primary or slots, or would not replay all WAL.
     private static let originKeys: Set<String> = [
@@ -20,8 +18,6 @@ struct CopySettings {
         SlotRecord.fileName, SettingOverrides.fileName, "matriarch_ident.conf", "matriarch_hba.conf",
         ManagedSettings.fileName,
     ]
-    private static let rulesName = "origin_hba.conf"
-    private static let mapsName = "origin_ident.conf"
 
     private var main: String { copy.data("postgresql.conf") }
     private var automatic: String { copy.data("postgresql.auto.conf") }
@@ -41,10 +37,7 @@ struct CopySettings {
             notes.append("these settings are not taken over: " + removed.sorted().joined(separator: ", "))
         }
         if try rules() != nil {
-            let maps = try maps().isEmpty ? "" : " --ident \(finalPath)/\(Self.mapsName)"
-            notes.append(
-                "the origin's access rules are NOT in force, so every role with a password may log in "
-                    + "until you run: matriarch access set \(finalPath)/\(Self.rulesName)\(maps)")
+            notes.append("the origin's access rules stay in force: see `matriarch access show`")
         }
         return notes
     }
@@ -52,8 +45,10 @@ struct CopySettings {
     /// Files are replaced and never written through a link, which may lead to the origin's.
     func detach() throws {
         if let rules = try rules() {
-            try write(rules, to: Self.rulesName)
-            if try !maps().isEmpty { try write(try maps(), to: Self.mapsName) }
+            for (file, lines) in zip(AdoptedAccess.files(in: copy.dataDirectory), [rules, try maps()]) {
+                let plain = lines.map { $0.replacing(#/  # line \d+$/#, with: "") }
+                try Files.replaceDurably(file, Array(AccessRules.text(plain).utf8))
+            }
         }
         if Files.exists(automatic) {
             try Files.replaceDurably(automatic, try Self.text(of: [automatic], without: Self.originKeys))
@@ -64,6 +59,13 @@ struct CopySettings {
             .filter { line in !dropped.contains { line.starts(with: $0.utf8) } }
         try Files.replaceDurably(main, Array(lines.joined(separator: "\n".utf8)) + Array(ending.utf8))
         for name in Self.agentFiles { try Files.removeDurably(copy.data(name)) }
+    }
+
+    /// Puts newer rules in the place of those that the copy was taken with.
+    func replaceRules(by access: AccessPolicy?) throws {
+        let rules = access.map { AccessRules.text([AccessRules.rulesHeading]) + $0.rules }
+        try Files.replaceDurably(AccessRules.hbaFile(copy), Array((rules ?? "").utf8))
+        try Files.replaceDurably(AccessRules.identFile(copy), Array((access?.ident ?? "").utf8))
     }
 
     func dropPaths() throws {
@@ -115,9 +117,5 @@ struct CopySettings {
         try lines(of: AccessRules.identFile(copy)).filter { line in
             !line.hasPrefix("#") && !AccessRules.ownMaps.contains { line.hasPrefix($0 + " ") }
         }
-    }
-
-    private func write(_ lines: [String], to name: String) throws(SystemError) {
-        try Files.replaceDurably(copy.data(name), Array(AccessRules.text(lines).utf8))
     }
 }

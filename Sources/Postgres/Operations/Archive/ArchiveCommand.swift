@@ -49,9 +49,33 @@ struct ArchiveCommand {
         }
         // A former primary may have been quicker.
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
-        // What the command says may hold a secret, so it stays out of events and the status.
-        Log.info("archive_command refuses a file", [("file", name), ("error", said)])
-        return canLook ? .failed("archive_command ends with \(exit)") : .refused
+        guard canLook else {
+            Log.info("archive_command refuses a file", [("file", name), ("error", said)])
+            return .refused
+        }
+        return .failed("archive_command: \(cause(exit, said))")
+    }
+
+    /// Runs the command as it is.
+    ///
+    /// - Returns: its error; nil when the archive has the file now.
+    func failure(on name: String) throws -> String? {
+        do {
+            let (exit, said) = try run(text, name)
+            return exit.isSuccess ? nil : cause(exit, said)
+        } catch is TimedOut { return "it does not end within \(limit)" }
+    }
+
+    /// Everybody can read the status, and a program may repeat its arguments. So the words of the command
+    /// that might be secrets are hidden, and only the kept log has them.
+    private func cause(_ exit: ChildProcess.Exit, _ said: String) -> String {
+        let words = text.split { $0.isWhitespace || "='\";&|".contains($0) }
+            .filter { $0.count >= 6 && !$0.hasPrefix("/") && !$0.hasPrefix("-") && !$0.contains("%") }
+        let hidden = SecretSettings.placeholder
+        let lines = words.reduce(PostgresInstance.errorLines(said)) { $0.replacing($1, with: hidden) }
+            .replacing(#/:\/\/[^\/@\s]*@/#, with: "://\(hidden)@")
+        if lines.isEmpty { return "it ends with \(exit), and says nothing" }
+        return lines.prefix(500) + context.instance.keepLog(of: "archive_command", said)
     }
 
     // MARK: test ! -f

@@ -20,6 +20,13 @@ struct ArchiveMarks {
     func isReady(_ name: String) -> Bool { Files.exists("\(path)/\(name).ready") }
     func isDone(_ name: String) -> Bool { Files.exists("\(path)/\(name).done") }
 
+    /// For how long the file has had its `.ready` mark; nil without one.
+    func secondsWaited(_ name: String) -> Int64? {
+        Files.stamp("\(path)/\(name).ready").map {
+            max(0, WallClock.now().seconds - Int64($0.changed / 1_000_000_000))
+        }
+    }
+
     /// Does nothing where the archiver was quicker.
     func markDone(_ name: String) throws { _ = try move("\(name).ready", to: "\(name).done") }
 

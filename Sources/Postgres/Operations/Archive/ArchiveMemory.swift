@@ -29,6 +29,8 @@ struct ArchiveMemory: Sendable {
     var fileLimit = Duration.seconds(30)
     /// The first file that waits for the archiver, and since when it is the first.
     var head: (name: String, since: Int64)?
+    /// Why an operator's command has failed on a file, and until when that is not asked again.
+    var cause: (name: String, text: String, until: Int64)?
     /// Until then a segment that is not here may still come from a member that is about to follow.
     var siblingsAwaitedUntil: Int64?
     private var refusals: [String: Refusal] = [:]

@@ -10,6 +10,8 @@ struct ArchiveRound {
     var length = Duration.seconds(10)
     /// An archiver that spends this long on one file hangs.
     var patience = Duration.seconds(60)
+    /// In seconds. A segment may wait for `archive_timeout`, within these bounds.
+    private static let (shortestWait, longestWait): (Int64, Int64) = (20, 60)
 
     func run(in context: OperationContext) throws -> ArchiveOutcome {
         let session = try context.openSession()
@@ -27,9 +29,19 @@ struct ArchiveRound {
         var outcome = ArchiveOutcome(
             upTo: max(upTo, min(plan.from ?? .zero, primary.written)),
             nextAt: isBusy ? primary.written : LSN((primary.segment + 1) * bytes))
-        outcome.failure = backlog.failure ?? own.failure
+        outcome.failure = backlog.failure ?? own.failure ?? slowness(own, timeout: primary.timeout)
+        outcome.lag = ArchiveLag(
+            segments: own.queue.segments, seconds: own.queue.seconds, archiveTimeout: primary.timeout)
         outcome.missing = backlog.gap
         return outcome
+    }
+
+    /// An archive that takes each file in the end may still fall behind.
+    private func slowness(_ own: OwnWAL.Survey, timeout: Int64) -> String? {
+        let (segments, seconds) = own.queue
+        let allowed = timeout == 0 ? Self.longestWait : min(max(timeout, Self.shortestWait), Self.longestWait)
+        guard seconds >= allowed else { return nil }
+        return "the archive is too slow: \(segments) segments wait, the oldest for \(seconds) s"
     }
 }
 
@@ -42,6 +54,8 @@ struct ArchivingPrimary {
     let written: LSN
     /// Where the hold on WAL begins.
     let held: LSN?
+    /// `archive_timeout` in seconds; 0 is off.
+    let timeout: Int64
 
     /// The number of the segment that is being written.
     var segment: UInt64 { written.bytes / inherited.segmentBytes }
@@ -52,7 +66,8 @@ struct ArchivingPrimary {
             select lsn, left(pg_walfile_name(lsn), 8), pg_size_bytes(current_setting('wal_segment_size')),
                    current_setting('archive_command'), coalesce(current_setting('archive_library', true), ''),
                    (select restart_lsn from pg_replication_slots where slot_name = $1),
-                   (select system_identifier from pg_control_system())
+                   (select system_identifier from pg_control_system()),
+                   extract(epoch from current_setting('archive_timeout')::interval)::bigint
             from pg_current_wal_flush_lsn() lsn where current_setting('archive_mode') <> 'off'
             """, [ArchiveSlot.name], until: context.deadline
         ).first
@@ -67,6 +82,6 @@ struct ArchivingPrimary {
         let history = context.wal.history(timeline) ?? TimelineHistory(parsing: "")
         inherited = InheritedWAL(timeline: timeline, history: history, segmentBytes: bytes)
         (self.written, systemIdentifier) = (written, UInt64(bitPattern: system))
-        held = row[5].flatMap { LSN($0) }
+        (held, timeout) = (row[5].flatMap { LSN($0) }, row[7].flatMap { Int64($0) } ?? 0)
     }
 }

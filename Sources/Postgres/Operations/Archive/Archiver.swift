@@ -22,6 +22,14 @@ struct Archiver {
         return Failures(count: row?[0].flatMap { Int($0) } ?? 0, lastFile: row?[1])
     }
 
+    /// Whether it runs no command now.
+    func isResting() throws -> Bool {
+        let question = "select wait_event from pg_stat_activity where backend_type = 'archiver'"
+        let waits = try session.query(question, until: context.deadline).cells
+        // It exits when its shell can't find a program. Between two attempts it waits for no event.
+        return waits.allSatisfy { $0[0] == "ArchiverMain" }
+    }
+
     /// Without this the archiver looks for marks once a minute.
     func wake() throws {
         let question = "select pid from pg_stat_activity where backend_type = 'archiver'"

@@ -12,6 +12,8 @@ struct OwnWAL {
         var failure: String?
         /// The file of another timeline that the archiver fails on. The archive may have it already.
         var blocker: String?
+        /// The own segments that wait, and for how many seconds the oldest has.
+        var queue = (segments: 0, seconds: Int64(0))
 
         var isWaiting: Bool { !ready.isEmpty }
     }
@@ -30,9 +32,12 @@ struct OwnWAL {
             ($0, $0 == before?.name ? before?.since ?? 0 : BootClock.now())
         }
         guard let head = memory.head else { return survey }
+        let own = survey.ready.filter { $0.utf8.count == 24 && !primary.inherited.includes($0) }
+        survey.queue = (own.count, own.lazy.compactMap(marks.secondsWaited).first ?? 0)
         if let name = failures.lastFile, survey.ready.contains(name) {
             let means = primary.subject.library.isEmpty ? "archive_command" : "archive_library"
-            survey.failure = "\(means) fails on \(name): the server log says why"
+            let cause = isInherited ? nil : try cause(ofFailureOn: name, &memory)
+            survey.failure = "\(means) fails on \(name)" + (cause.map { ": \($0)" } ?? "")
             if isInherited { survey.blocker = name }
         } else if BootClock.now() - head.since >= patience.nanoseconds {
             survey.failure = "\(head.name) has been waiting for \(patience) or more: the archive hangs"
@@ -40,6 +45,22 @@ struct OwnWAL {
         // An archiver that has given up would sleep for a minute.
         if head.name == before?.name { try primary.archiver.wake() }
         return survey
+    }
+
+    /// The error of Postgres' archiver goes to the server log, which the agent can't read. The agents' own
+    /// command keeps it, and an operator's is run again while the archiver rests. A library is out of reach.
+    private func cause(ofFailureOn name: String, _ memory: inout ArchiveMemory) throws -> String? {
+        let (subject, script) = (primary.subject, context.instance.pushScript)
+        guard subject.library.isEmpty else { return "see `journalctl -u matriarch-guard`" }
+        if subject.command == script.archiveCommand { return script.lastError }
+        let isKnown = memory.cause.map { $0.name == name && !Deadline.isPast($0.until) } ?? false
+        if !isKnown, try primary.archiver.isResting() {
+            let command = ArchiveCommand(text: subject.command, context: context, limit: memory.fileLimit)
+            let text = try command.failure(on: name)
+            if text == nil { try ArchiveMarks(context.wal).markDone(name) }
+            memory.cause = text.map { (name, $0, Deadline.after(.seconds(60))) }
+        }
+        return memory.cause?.text
     }
 
     /// Postgres removes a segment only when it is archived, so one that is gone counts as archived.

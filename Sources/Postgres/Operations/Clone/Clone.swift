@@ -7,7 +7,7 @@ struct Clone {
     let plan: ClonePlan
 
     /// Room for the WAL that is streamed beside the base backup, and some reserve.
-    private static let spareBytes: UInt64 = 512 << 20
+    static let spareBytes: UInt64 = 512 << 20
 
     func run(in context: OperationContext) throws {
         let instance = context.instance
@@ -47,11 +47,12 @@ struct Clone {
         let isForeign = isForeign(version, in: context)
         let spaces = try tablespaces(in: context)
         try checkTablespaces(spaces, version, doing, in: context)
-        try WALStorage(instance: instance).claim()
+        if let message = try WALStorage(instance: instance).claim() { context.note(message) }
         try CloneInstaller(context: context).removeUnfinished(spaces)
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
-        try makeRoom(for: try sourceBytes(with: beside, in: context), in: parent, version, doing, in: context)
+        let bytes = try Self.bytes(of: plan.source, with: beside, in: context)
+        try makeRoom(for: bytes, in: parent, version, doing, in: context)
         do {
             try takeBackup(spaces, doing, in: context)
             try checkBackup(doing, in: context)
@@ -209,8 +210,10 @@ struct Clone {
     ///
     /// The files are listed as pg_rewind does it, because the replication role may not ask for a tablespace's
     /// size.
-    func sourceBytes(with spaces: [Tablespace], in context: OperationContext) throws -> UInt64 {
-        let session = try plan.source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+    static func bytes(of source: Upstream, with spaces: [Tablespace], in context: OperationContext) throws
+        -> UInt64
+    {
+        let session = try source.session(from: context.instance, until: Deadline.after(.seconds(15)))
         let question = SourceFiles.size(major: session.version.major, tablespaces: spaces.map(\.oid))
         var bytes: UInt64 = 0
         try session.stream(question, until: context.cancellation) { piece in

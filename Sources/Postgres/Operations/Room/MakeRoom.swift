@@ -10,6 +10,18 @@ struct MakeRoom {
     private static let interval = Duration.seconds(2)
     private static let checkpointTimeout = Duration.seconds(60)
 
+    /// Whether a clone would have room if the local data were removed. All of the source counts against the
+    /// full disk, wherever its tablespaces lie.
+    func fitsClone(in context: OperationContext) throws -> Bool {
+        guard let source = plan.source else { return false }
+        let instance = context.instance
+        let spaces = Tablespace.linked(from: instance.dataDirectory)
+        let needed = try Clone.bytes(of: source, with: spaces, in: context) + Clone.spareBytes
+        let own = DiskContents(of: instance, onDiskOf: plan.path).bytes
+        let freed = [.tables, .wal, .temporary].reduce(0) { $0 + (own[$1] ?? 0) }
+        return try Files.freeBytes(at: plan.path) + UInt64(freed) >= needed
+    }
+
     /// - Parameter survey: set as soon as it is known, even if the rest fails.
     func run(in context: OperationContext, survey: inout String?) throws {
         let instance = context.instance

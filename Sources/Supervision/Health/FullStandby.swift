@@ -1,0 +1,69 @@
+import Consensus
+
+// A standby that has stopped on a full disk can't replay the `truncate` or `drop` that has made room on the
+// primary, so it is cloned again (protocol: A disk that fills).
+
+/// What a member remembers of a disk on which its Postgres can't run.
+struct FullStandby: Sendable {
+    /// A disk that is full for a moment costs no clone.
+    private static let firstWait = Duration.seconds(15)
+    private static let askInterval = Duration.seconds(5)
+    private static let mostDoublings = 8
+
+    private var askAt: Instant?
+    /// Other files may fill the disk again after each clone, so the wait doubles.
+    private var clones = 0
+    /// By the last answer, a clone would have room in the place of the data.
+    private(set) var fitsClone = false
+
+    mutating func observe(isFull: Bool, at now: Instant) {
+        guard isFull else { return (askAt, fitsClone) = (nil, false) }
+        askAt = askAt ?? now + Self.firstWait * (1 << min(clones, Self.mostDoublings))
+    }
+
+    func isQuestionDue(at now: Instant) -> Bool { askAt.map { $0 <= now } ?? false }
+
+    mutating func answered(fits: Bool, at now: Instant) {
+        if askAt != nil { (askAt, fitsClone) = (now + Self.askInterval, fits) }
+    }
+
+    mutating func dataGivenUp() { if fitsClone { (askAt, fitsClone, clones) = (nil, false, clones + 1) } }
+}
+
+extension Rule {
+    static let cloneFullDisk = Rule(
+        name: "clone-full-disk",
+        why: "A standby that can't run on its full disk is cloned again once the primary's data would fit.",
+        applies: { $0.asksToCloneForRoom && $0.isNextToClone },
+        action: {
+            .giveUp($0.cloningRecord, "its disk is too full to replay WAL, and the primary's data fits there")
+        })
+
+    static let weighClone = Rule(
+        name: "weigh-clone", why: "A standby on a full disk finds out whether the primary's data would fit.",
+        applies: { node in
+            node.isStoppedOnFullDisk && node.space.full.isQuestionDue(at: node.now)
+                && node.jobs.checkpoint == nil
+        },
+        action: { node in
+            var plan = RoomPlan(
+                path: node.health.report?.disk?.path ?? "", isDataValid: false, checkpoints: false)
+            plan.source = node.view.joiningUpstream
+            return plan.source == nil ? .wait(node.startObstacle) : .order(.makeRoom(plan))
+        })
+}
+
+extension Node {
+    /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
+    var hasFullDisk: Bool {
+        guard let report = health.report, let disk = report.disk else { return false }
+        return disk.freeBytes < report.walSegmentBytes * HealthReport.leastSegments
+    }
+
+    fileprivate var isStoppedOnFullDisk: Bool {
+        hasFullDisk && postgres.state == .stopped && hasUsableData && !isLeader && !isPrimaryOnRecord
+            && hasOpenLineage && isSourceReachable && !isHeldFrozen && !isPaused && !isReserve
+    }
+
+    var asksToCloneForRoom: Bool { space.full.fitsClone && isStoppedOnFullDisk }
+}

@@ -1,0 +1,153 @@
+import FoundationEssentials
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite(
+        "Restores after all that has changed", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+    struct RestoreLifeTests {
+        private static let notes = "select string_agg(note, ' ' order by note) from notes"
+
+        @Test("A new cluster has the last rules and no copy's timeline, and the old data keeps its WAL")
+        func wholeCluster() throws {
+            let stage = try RestoreStage(nodes: 2) { herd in
+                for node in herd.nodes { try node.configure(["wal_directory": node.directory + "/wal"]) }
+            }
+            let (herd, node) = (stage.herd, try stage.herd.primary())
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule)
+            try stage.sql("create table notes as select 'a' as note")
+            try node.order("backup", "create")
+            let rules = "host all clerk all reject\nhost all all all scram-sha-256\n"
+            try herd.machine.write(rules, to: stage.shared + "/rules")
+            try node.order("access", "set", stage.shared + "/rules")
+            try node.archiveFromPlainCopy(of: herd, running: "insert into notes values ('foreign')")
+            #expect(try node.order("backup", "list").output.contains("has archived timeline 2"))
+            try stage.sql("insert into notes values ('b')")
+            try herd.until("the repository knows of both") {
+                try stage.stored(in: "archive", "matriarch.json").contains {
+                    try Files.readText($0).contains(#/(?=.*clerk).*\[2\]/#)
+                }
+            }
+
+            for member in herd.others(than: node) + [node] { _ = try member.stop() }
+            for member in herd.nodes {
+                let state = ["state.a", "state.b"].map { "\(member.stateDirectory)/\($0)" }
+                try Tool.run(["mkdir", member.directory + "/before"])
+                try Tool.run(["mv", member.dataDirectory] + state + [member.directory + "/before"])
+                try member.configure(["bootstrap_expect": member === node ? "1" : nil])
+            }
+            try node.order(
+                "restore", "--latest", "--new-cluster", "--repository", herd.repository, within: .seconds(180)
+            )
+            try node.start()
+            try herd.until(.whole([node.name]), seenBy: [node], within: Arena.patience)
+            try herd.others(than: node)[0].start()
+            try herd.until(herd.isWhole, within: Arena.patience)
+            #expect(try node.value(Self.notes) == "a b")
+            #expect(try node.order("access", "show").output.contains("clerk"))
+            for member in herd.nodes {
+                #expect(try notes(in: member.directory + "/before/data", stage).contains("a b"))
+            }
+        }
+
+        /// Runs Postgres on data that was set aside.
+        private func notes(in directory: String, _ stage: RestoreStage) throws -> String {
+            try Tool.run(["rm", "-f", directory + "/standby.signal"])
+            let script = #"echo "$2" | "$0" --single -D "$1" -c archive_mode=off postgres"#
+            let program = stage.herd.nodes[0].postgresBin + "/postgres"
+            return try Tool.run(
+                stage.herd.machine.asPostgres + ["sh", "-c", script, program, directory, Self.notes])
+        }
+
+        @Test("A switchover does not take the timeline of a copy")
+        func foreignTimeline() throws {
+            let stage = try RestoreStage(nodes: 3)
+            let (herd, node) = (stage.herd, try stage.herd.primary())
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule)
+            try stage.sql("create table notes as select 'a' as note")
+            try node.order("backup", "create")
+            try node.archiveFromPlainCopy(of: herd, running: "insert into notes values ('foreign')")
+            try node.order("switchover")
+            #expect(try herd.primary().view().timeline == 3)
+            try stage.sql("insert into notes values ('b')")
+            try stage.withCopy(on: node, ["--latest"]) { copy, _ in
+                let restored = try copy.value(Self.notes)
+                #expect(restored == "a b")
+            }
+            #expect(try node.order("backup", "list").output.contains("has archived timeline 2"))
+        }
+
+        @Test("Settings that no longer fit do not stop a restore, and one that fails goes on where it was")
+        func changedSettings() throws {
+            let stage = try RestoreStage(nodes: 1)
+            let (herd, node) = (stage.herd, stage.herd.nodes[0])
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule)
+            let main = node.dataDirectory + "/postgresql.conf"
+            let before = try Files.readText(main)
+            let gone = "include '/gone/x.conf'\nlc_monetary = 'xx_XX'\nshared_preload_libraries = 'gone'\n"
+            try herd.machine.write(gone + before, to: main)
+            try node.order("backup", "create")
+            try herd.machine.write(before, to: main)
+            try node.order("config", "set", "max_prepared_transactions=5")
+            try node.order("restart", node.name)
+            try stage.sql("begin", "create table notes as select 'a' as note", "prepare transaction 'half'")
+            let (time, segment) = (try stage.now(), try node.switchWAL())
+            try herd.until("the segment is archived") {
+                try !stage.stored(in: "archive", segment + "-*").isEmpty
+            }
+
+            let file = try #require(try stage.stored(in: "archive", segment + "-*").first)
+            try Tool.run(["chmod", "0", file])
+            let copy = try RestoredPostgres(beside: node)
+            defer { try? copy.remove() }
+            let failed = try node.command(copy.words(to: "--to-time", time), within: .seconds(180))
+            #expect(failed.status == 1 && failed.error.contains("repeat the command"), "\(failed)")
+            #expect(try Files.readText(copy.directory + "/matriarch.restoring/replay.log").contains("FATAL"))
+            #expect(try node.command(copy.words(to: "--latest")).error.contains("holds a failed restore"))
+
+            try Tool.run(["chmod", "640", file])
+            try herd.machine.write("", to: copy.directory + "/copied-once")
+            let said = try node.demand(copy.words(to: "--to-time", time), within: .seconds(180))
+            #expect(said.contains("max_prepared_transactions is raised"), "\(said)")
+            #expect(Files.exists(copy.directory + "/copied-once"))
+            let session = try Session(copy.door, within: .seconds(30))
+            try session.run("commit prepared 'half'")
+            #expect(try session.value(Self.notes) == "a")
+        }
+
+        @Test("A slow archive raises the alarm and shows its RPO, and a failing one pgBackRest's error")
+        func slowArchive() throws {
+            let stage = try RestoreStage(nodes: 1) { herd in
+                let slow = "case \"$*\" in *pg_wal/*) test -e \(herd.directory)/slow && sleep 8 ;; esac"
+                try RestoreStage.wrapPgBackRest(herd.machine.pgBackRest, of: herd, in: slow)
+            }
+            let (herd, node) = (stage.herd, stage.herd.nodes[0])
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule + ["--archive-timeout", "20s"])
+            try herd.machine.write("", to: herd.directory + "/slow")
+            let segments = try (0..<11).map { _ in try node.switchWAL() }
+            try herd.until("the alarm is raised", within: Arena.patience) {
+                node.log().contains(#/too slow: \d+ segments wait.*event=archive-fails/#)
+            }
+            #expect(try node.order("status").output.contains(#/RPO at most [4-9]\d s/#))
+            #expect(try node.get("/metrics").body.contains(#/matriarch_archive_rpo_seconds\{.*\} [4-9]\d/#))
+            // The parallel pushes are ahead of what Postgres has been told.
+            #expect(try !stage.stored(in: "archive", segments[10] + "-*").isEmpty)
+            try Files.removeDurably(herd.directory + "/slow")
+            try herd.until("the alarm ends") { try node.shows("archive_failing", 0) }
+
+            try Tool.run(["chmod", "-R", "a-w", herd.repository])
+            _ = try node.switchWAL()
+            try herd.until("the status has the cause", within: Arena.patience) {
+                try node.order("status", "--json").output.contains(#/Permission denied.*archive-push\.log/#)
+            }
+            try Tool.run(["chmod", "-R", "u+w", herd.repository])
+            try herd.until("the alarm ends", within: Arena.patience) { try node.shows("archive_failing", 0) }
+        }
+    }
+}
