@@ -32,6 +32,9 @@ import Testing
         "Sources/matriarchd/Runtime/CertificateWatch.swift": "how long a certificate is good",
         "Sources/Postgres/TLS/TLSFiles.swift": "when the certificate of Postgres is renewed",
         "Sources/Postgres/Moving/ReleasedTLS.swift": "the end of a certificate that is issued",
+        "Sources/Postgres/Operations/Archive/ArchiveMarks.swift":
+            "how long WAL has waited, by its file's date",
+        "Tools/Nemesis/History.swift": "the time that a restore goes to",
         "Sources/COpenSSL/COpenSSL.c": "whether a certificate is good",
         "Sources/matriarchd/Commands/ControlHandler.swift":
             "when a pause ends, in words; it ends by the boot clock",

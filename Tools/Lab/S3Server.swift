@@ -17,7 +17,7 @@ public final class S3Server {
     private let herd: Herd
     private let address = "127.0.0.1"
     /// For TLS. Each part takes one of the next ports, and 10000 above it; all lie below the ephemeral ones.
-    private let port = Int.random(in: 1100..<2200) * 10
+    public let port = Int.random(in: 1100..<2200) * 10
     private var parts: [(name: String, port: Int)] {
         ["master", "volume", "filer", "s3"].enumerated().map { ($1, port + 1 + $0) }
     }

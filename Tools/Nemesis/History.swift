@@ -19,6 +19,7 @@ final class History: Sendable {
     private static let flushAt = 1 << 16
     let path: String
     private let start = Moment.current
+    private let startedAt = Date()
     private let state = Mutex(State())
 
     init(at path: String) throws {
@@ -29,6 +30,11 @@ final class History: Sendable {
 
     /// Microseconds since the history began.
     var now: Int { Int((Moment.current - start) / .microseconds(1)) }
+
+    /// A moment of the history by the machine's clock, to the millisecond.
+    func clockTime(at moment: Int) -> String {
+        Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(startedAt + Double(moment) / 1e6)
+    }
 
     func note(_ deed: Deed) {
         state.withLock { state in

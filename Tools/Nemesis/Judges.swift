@@ -20,6 +20,18 @@ enum Judges {
         return cut(lost.map { "LOST: \(told($0)) is not in a copy that was restored after it" })
     }
 
+    /// A copy that was restored to a moment has all that was acknowledged before it, and nothing that was
+    /// refused or sent after it.
+    static func restore(_ deeds: [Deed], to moment: Int, found: [Int]) -> [String] {
+        // The target is named to the millisecond, and by another clock.
+        let rounding = 5000
+        let possible = Set(
+            deeds.filter { $0.sent <= moment + rounding && $0.outcome != .refused }.compactMap(\.number))
+        let invented = found.filter { !possible.contains($0) }
+        return restore(deeds, began: moment - rounding, found: found)
+            + cut(invented.map { "INVENTED: \($0) is in a copy of a moment at which nobody had written it" })
+    }
+
     /// Acknowledged is there, refused and never asked for is not, and nothing is there twice.
     private static func presence(_ deeds: [Deed], found: [Int], in place: String) -> [String] {
         let there = Set(found)

@@ -70,6 +70,11 @@ struct InsertLoad: Load {
         return own.isEmpty ? [] : Judges.restore(own, began: began, found: try rows(session))
     }
 
+    func judge(_ deeds: [Deed], restoredTo moment: Int, _ session: Session) throws -> [String] {
+        let own = deeds.filter { $0.client.hasPrefix(name + "-") }
+        return own.isEmpty ? [] : Judges.restore(own, to: moment, found: try rows(session))
+    }
+
     private func rows(_ session: Session) throws -> [Int] {
         try session.run("select number from nemesis_rows", within: .seconds(60))
             .compactMap { $0[0].flatMap { Int($0) } }

@@ -128,6 +128,7 @@ public final class Nemesis {
         try session.run("create table \(SingleWriterWatch.table) (node text not null)")
         try scene.archive?.begin()
         try admin?.begin(session)
+        if operations.contains(where: { $0.need == .repository }) { _ = admin?.takeBackup("full") }
         try clients.start(&plan)
         try scene.watch.start()
         try everybodyIsServed(since: 0)
@@ -308,6 +309,7 @@ public final class Nemesis {
             try scene.archive?.judgeRestore { session in
                 try loads.flatMap { try $0.judge(deeds[Substring($0.name)] ?? [], session) }
             } ?? []
+        try admin?.judgeRestores()
         if scene.watch.reigns.isEmpty { complaints.append("the watch for two writers has never written") }
         let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(herd))
         growth.lines.forEach { say($0) }

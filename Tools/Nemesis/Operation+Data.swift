@@ -16,6 +16,12 @@ extension Operation {
             let before = admin.hasBackup ? "" : admin.takeBackup("full") + "; "
             return before + (try admin.restore())
         },
+        Operation(name: "plain-copy", need: .repository) { admin in
+            // The copy runs on the programs that the cluster began with.
+            guard admin.hasBackup, admin.upgradedTo == nil else { return "there is no backup to copy" }
+            try admin.herd.primary().archiveFromPlainCopy(of: admin.herd, running: "create table copied ()")
+            return "a copy archives a timeline of its own; \(admin.order(["switchover"]))"
+        },
     ]
 
     static let versions = [
@@ -40,8 +46,9 @@ extension Operation {
             try admin.upgrade(then: "finish") { admin.upgradedTo = newMajor }
         },
         Operation(name: "major-rollback", need: .newerMajor, standsAlone: true) { admin in
-            let began = admin.history.now
+            let (began, wasRestorable) = (admin.history.now, admin.restorable.isOpen)
             return try admin.upgrade(then: "rollback") {
+                if wasRestorable { admin.restorable.begin(at: admin.history.now) }
                 admin.rollbacks.append(Rollback(major: newMajor, began: began, ended: admin.history.now))
             }
         },
@@ -49,14 +56,17 @@ extension Operation {
 }
 
 extension Operator {
-    fileprivate func takeBackup(_ type: String) -> String {
+    func takeBackup(_ type: String) -> String {
         if !hasRepository {
             let result = order(["backup", "configure", "--repository", herd.repository] + Herd.noSchedule)
             guard result.isDone else { return "\(result)" }
             hasRepository = true
         }
         let result = order(["backup", "create", "--type", type])
-        if result.isDone { hasBackup = true }
+        if result.isDone {
+            hasBackup = true
+            restorable.begin(at: history.now)
+        }
         return "\(result)"
     }
 
@@ -93,11 +103,50 @@ extension Operator {
         if scene.hasMischief, let no = desk.answer(to: words + ["--dry-run"], within: Self.patience).refusal {
             return "the rehearsal has failed: \(no)"
         }
+        var steps = hasRepository && chance(0.3) ? [try upgradeWithoutArchive(words)] : []
+        let began = history.now
         let result = order(words + ["--yes"])
-        if result.isDone {
+        guard result.isDone else { return (steps + ["\(result)"]).joined(separator: "; ") }
+        hasBackup = false
+        restorable.end(at: began)
+        errands.append(Errand(words: ["upgrade", ending, "--yes"], whenDone: whenDone))
+        steps.append("\(result)")
+        if hasRepository, chance(0.6) { steps.append(takeBackup("full")) }
+        if ending == "rollback" {
+            if chance(0.5) { steps.append(try outgrowTheReserve()) }
             hasBackup = false
-            errands.append(Errand(words: ["upgrade", ending, "--yes"], whenDone: whenDone))
+            restorable.end(at: history.now)
         }
-        return "\(result)"
+        return steps.joined(separator: "; ")
+    }
+
+    private func upgradeWithoutArchive(_ words: [String]) throws -> String {
+        try Tool.run(["chmod", "0", herd.repository])
+        let refusal = desk.answer(to: words + ["--yes"], within: Self.patience).refusal
+        try Tool.run(["chmod", "750", herd.repository])
+        guard refusal != nil else { throw LabError("an upgrade went on while no WAL was archived") }
+        _ = unannounced("the repository was closed")
+        try insist(on: words + ["--dry-run"])
+        return "refused while the repository is closed"
+    }
+
+    /// Sets what only the new version knows while the reserve is away, and asks for the rollback.
+    private func outgrowTheReserve() throws -> String {
+        guard let name = try herd.primary().view().upgrade?.reserve, name != desk.name else {
+            return "the reserve stays"
+        }
+        let reserve = try herd.node(name)
+        try reserve.losePower()
+        let result = order(["config", "set", "transaction_timeout=1h"])
+        try reserve.returnPower()
+        _ = unannounced("\(name) was away")
+        guard result.isDone else { return "\(result)" }
+        errands.append(Errand(words: ["config", "reset", "transaction_timeout"]))
+        try herd.until("the rollback is refused for that setting", within: Scene.limit) {
+            let answer = desk.answer(to: ["upgrade", "rollback", "--yes"], within: Self.patience)
+            guard let refusal = answer.refusal else { throw LabError("the rollback was not refused") }
+            return refusal.contains("transaction_timeout")
+        }
+        return "\(result) while \(name) is away, and the rollback is refused"
     }
 }

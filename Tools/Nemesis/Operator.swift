@@ -29,6 +29,7 @@ final class Operator {
     var hasRepository = false
     /// Whether there is a backup since the last major upgrade or rollback.
     var hasBackup = false
+    var restorable = Restorable()
     private(set) var hasOwnCertificate = false
     private let rootCertificate: String
 

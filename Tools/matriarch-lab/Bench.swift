@@ -21,7 +21,7 @@ struct Bench {
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, boot, rejoin, idle
-        case copies, tls, backups, moving, tuning, upgrade
+        case copies, tls, backups, archive, moving, tuning, upgrade
     }
 
     private var runs = 3
@@ -93,11 +93,12 @@ struct Bench {
             case .tls:
                 try commits.measureTLS()
                 try copies.measureTLS()
-            case .backups where try !Machine().canBackUp:
+            case .backups where try !Machine().canBackUp, .archive where try !Machine().canBackUp:
                 say("\nBackups are left out: they need a pgBackRest that knows this version of Postgres.")
             case .backups:
                 try backups.measure()
                 try measureArchiving()
+            case .archive: try ArchiveBench().measure()
             }
         }
     }
