@@ -153,7 +153,7 @@ public struct Node: Sendable {
         case .guardReported(let report): guardReported(report)
         case .guardLost: guardLost()
         case .postgresReported(let report): postgresReported(report)
-        case .writeProbed(let began): health.writes.probed(began: began)
+        case .writeProbed(let began, let error): health.writes.probed(began: began, error: error)
         case .healthReported(let report):
             health.reported(report)
             space.measured(report.disk, at: now)

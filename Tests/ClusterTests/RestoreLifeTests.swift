@@ -98,10 +98,10 @@ extension RealPostgres {
             try stage.sql("begin", "create table notes as select 'a' as note", "prepare transaction 'half'")
             let (time, segment) = (try stage.now(), try node.switchWAL())
             try herd.until("the segment is archived") {
-                try !stage.stored(in: "archive", segment + "-*").isEmpty
+                try !stage.stored(in: "archive", segment + "-*.zst").isEmpty
             }
 
-            let file = try #require(try stage.stored(in: "archive", segment + "-*").first)
+            let file = try #require(try stage.stored(in: "archive", segment + "-*.zst").first)
             try Tool.run(["chmod", "0", file])
             let copy = try RestoredPostgres(beside: node)
             defer { try? copy.remove() }

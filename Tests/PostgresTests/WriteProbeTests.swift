@@ -15,7 +15,7 @@ import Testing
                 // It stands for clients in every database.
                 try a.sql("alter database postgres set synchronous_commit = off")
                 let heard = Mutex<[Int64?]>([])
-                let probe = try WriteProbe(instance: a.postgres) { began in
+                let probe = try WriteProbe(instance: a.postgres) { began, _ in
                     heard.withLock { $0.append(began) }
                 }
                 try probe.start()

@@ -15,7 +15,7 @@ enum Describe {
         case .guardReported: "guard reports"
         case .guardLost: "guard lost"
         case .postgresReported: "postgres reports"
-        case .writeProbed(let began): began == nil ? "a write failed" : "a write passed"
+        case .writeProbed(let began, _): began == nil ? "a write failed" : "a write passed"
         case .healthReported(let report): health(report)
         case .readinessReported(let report): "proofs fail: \(report.faults.map(\.check))"
         case .postgresFinished(let job, let outcome): "order \(job) \(result(outcome.result))"

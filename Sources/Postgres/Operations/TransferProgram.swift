@@ -49,7 +49,8 @@ struct TransferProgram {
         let said = child.captured(.error).split(whereSeparator: \.isNewline).map(String.init)
             .filter { !$0.contains(" kB (") }
         guard isFarEnough || exit?.isSuccess == true else {
-            throw PostgresError.refused(doing, said.suffix(3).joined(separator: " | "))
+            let text = said.joined(separator: "\n")
+            throw PostgresError.refused(doing, instance.cause(ofFailed: program, saying: text))
         }
         return said
     }

@@ -20,14 +20,14 @@ public final class WriteProbe: Sendable {
     }
 
     private let instance: PostgresInstance
-    private let publish: @Sendable (Int64?) -> Void
+    private let publish: @Sendable (Int64?, _ error: String?) -> Void
     private let state = Mutex(State())
     /// A push to this queue ends the wait between probes.
     private let bell: MessageQueue<Bool>
 
     /// - Parameter publish: called on the probe's thread with the `BootClock` time at which a probe that
     ///   passed had begun, or nil when one failed.
-    public init(instance: PostgresInstance, publish: @escaping @Sendable (Int64?) -> Void)
+    public init(instance: PostgresInstance, publish: @escaping @Sendable (Int64?, _ error: String?) -> Void)
         throws(SystemError)
     {
         self.instance = instance
@@ -84,11 +84,11 @@ public final class WriteProbe: Sendable {
                 session = nil
                 try commit(&session, openingUntil: due)
             }
-            publish(Deadline.isPast(due) ? nil : began)
+            publish(Deadline.isPast(due) ? nil : began, nil)
         } catch {
             session = nil
             Log.info("the write probe failed", [("error", error.description)])
-            publish(nil)
+            publish(nil, error.firstSentence)
         }
     }
 

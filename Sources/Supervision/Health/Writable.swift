@@ -37,8 +37,8 @@ extension Node {
     var writesStandStill: String? {
         guard isOpen, !isWritable else { return nil }
         if let clientBar { return clientBar.reason }
-        if health.writes.hasFailed {
-            return "the agent's test write to Postgres failed; the server log says why"
+        if let failure = health.writes.failure {
+            return "the agent's test write to Postgres failed: \(failure)"
         }
         guard let passed = health.writes.passed else { return "no write has committed yet" }
         return

@@ -9,14 +9,15 @@ struct WriteProof: Hashable, Sendable {
 
     /// When the newest probe that passed had begun.
     private(set) var passed: Instant?
-    /// The newest probe failed.
-    private(set) var hasFailed = false
+    /// Why the newest probe failed; nil when it passed.
+    private(set) var failure: String?
+    var hasFailed: Bool { failure != nil }
     /// An alarm has said that commits are blocked.
     private(set) var isAlarmed = false
 
     /// - Parameter began: nil when the probe failed.
-    mutating func probed(began: Instant?) {
-        hasFailed = began == nil
+    mutating func probed(began: Instant?, error: String?) {
+        failure = began == nil ? error?.bounded ?? "no answer in time" : nil
         if let began { passed = began }
     }
 

@@ -16,7 +16,7 @@ public enum NodeEvent: Sendable {
     case guardLost
     case postgresReported(PostgresReport)
     /// When the newest write probe that passed had begun; nil when it failed.
-    case writeProbed(Instant?)
+    case writeProbed(Instant?, error: String? = nil)
     /// Sent now and then, and each second while something is wrong.
     case healthReported(HealthReport)
     indirect case readinessReported(ReadinessReport)

@@ -42,7 +42,7 @@ extension Node {
     /// back.
     var restarter: MemberID? {
         guard peers.reports.contains(where: { $0.report.asksToRestart == true }), isOpen, slotLoader == nil,
-            let document, document.switchover == nil
+            let document, document.switchover == nil, !document.isUpgradeUndecided
         else { return nil }
         let standbys = peers.reports.filter { heard in
             heard.member != me && isReachable(heard.member) && heard.report.dataState == .valid

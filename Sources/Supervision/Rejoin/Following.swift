@@ -210,8 +210,8 @@ extension Node {
         record(
             .cutOff, .alarm,
             "\(me) follows \(primary), which is up, but has received no WAL for "
-                + "\(Health.streamTimeout.milliseconds / 1000) s. Its server log says why: the password of "
-                + "the replication role, matriarch_hba.conf on \(primary), or the network")
+                + "\(Health.streamTimeout.milliseconds / 1000) s. `matriarch checks \(me)` has the error"
+        )
     }
 
     public var isStreaming: Bool { postgres.report?.streaming ?? false }

@@ -85,7 +85,7 @@ extension Node {
     var slotLoader: MemberID? {
         guard peers.reports.contains(where: { $0.report.asksToLoadSlots == true }), slots.own != nil,
             let document,
-            document.switchover == nil, !switchover.isRunning, !isPaused
+            document.switchover == nil, !switchover.isRunning, !isPaused, !document.isUpgradeUndecided
         else { return nil }
         let heard = document.members.filter { $0.id != me && document.carriesSlots($0) }.compactMap {
             isReachable($0.id) ? report(of: $0.id) : nil
@@ -97,6 +97,7 @@ extension Node {
 
     fileprivate var mayLoadSlots: Bool {
         freshBeacon?.slotLoader == me && document?.switchover == nil && jobs.background == nil
+            && document?.isUpgradeUndecided != true
     }
 
     /// The work of the next round, by the primary's last slot list and the last local round.

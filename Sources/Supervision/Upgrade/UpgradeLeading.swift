@@ -37,7 +37,7 @@ extension Rule {
         name: "hold-clients", why: "The upgrade is prepared, so all members hold their clients.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
-                && node.jobs.upgrade == nil && node.raft.canPropose
+                && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
         },
         action: { $0.advanceUpgrade(to: .stopping) })
 
@@ -154,6 +154,12 @@ extension Node {
         if heard.report.dataState != .valid { return "\(member) \(heard.report.dataState.condition)" }
         guard let progress = heard.report.upgrade, progress.id == upgrade.id else { return nil }
         return progress.failure.map { "on \(member): \($0)" }
+    }
+
+    /// A standby that does not stream at the stop would miss the last WAL.
+    fileprivate var awaitsRestartingStandby: Bool {
+        now - upgrading.since < upgradePatience
+            && view.upgrade?.awaited.contains { report(of: $0)?.report.streaming == false } == true
     }
 
     fileprivate var standbysBehindStop: [MemberID] {

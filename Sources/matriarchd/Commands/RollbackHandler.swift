@@ -19,17 +19,29 @@ final class RollbackHandler {
     }
 
     func take(_ call: ControlCall) {
-        let isDryRun = call.arguments["dry-run"] != nil
-        call.request(.upgrade(request: .rollBack(dryRun: true))) { [self] plan in
+        request(dryRun: true, for: call) { [self] plan in
             guard plan.verdict == .accepted, let reserve = plan.target else { return call.conclude(plan) }
-            ask(reserve) { trial in
+            ask(reserve) { [self] trial in
                 if let why = trial.objection {
                     return call.fail(.refused, "\(reserve) would not serve, so nothing is changed: \(why)")
                 }
                 if let why = trial.obstacle {
                     return call.fail(.tryAgain, "\(reserve) could not try its start: \(why)")
                 }
-                isDryRun ? call.conclude(plan) : call.submit(.upgrade(request: .rollBack(dryRun: false)))
+                if call.arguments["dry-run"] != nil { return call.conclude(plan) }
+                request(dryRun: false, for: call, call.conclude)
+            }
+        }
+    }
+
+    /// Right after an upgrade the leader has changes of its own to commit, which are waited for.
+    private func request(
+        dryRun: Bool, for call: ControlCall, triesLeft: Int = 8, _ done: @escaping (CommandAnswer) -> Void
+    ) {
+        call.request(.upgrade(request: .rollBack(dryRun: dryRun))) { [self] answer in
+            guard answer.verdict == .tryAgain, triesLeft > 0 else { return done(answer) }
+            loop.at(BootClock.now() + 500_000_000) {
+                self.request(dryRun: dryRun, for: call, triesLeft: triesLeft - 1, done)
             }
         }
     }

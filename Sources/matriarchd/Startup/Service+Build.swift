@@ -41,9 +41,9 @@ extension Service {
             loop.post { reference.agent?.feed(report.event) }
         }
         let poller = try poller(instance, loop, reference)
-        let writeProbe = try WriteProbe(instance: instance) { began in
+        let writeProbe = try WriteProbe(instance: instance) { began, error in
             loop.post {
-                reference.agent?.feed(.writeProbed(began.map(Instant.init(nanoseconds:))))
+                reference.agent?.feed(.writeProbed(began.map(Instant.init(nanoseconds:)), error: error))
                 if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
             }
         }

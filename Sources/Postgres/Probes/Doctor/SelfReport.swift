@@ -31,7 +31,7 @@ struct HealthQuestion {
         statement: """
             select 'WAL file ' || last_failed_wal
                        || ' can''t be archived: WAL piles up until the disk is full',
-                   'see in the server log why archive_command fails'
+                   'repair the archive: `matriarch status` has the error'
             from pg_stat_archiver where current_setting('archive_mode') <> 'off'
                  and last_failed_time > coalesce(last_archived_time, '-infinity')
             """)
