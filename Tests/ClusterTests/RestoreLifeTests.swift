@@ -22,6 +22,15 @@ extension RealPostgres {
             try node.order("backup", "create")
             let rules = "host all clerk all reject\nhost all all all scram-sha-256\n"
             try herd.machine.write(rules, to: stage.shared + "/rules")
+            // The note in the repository gets shorter again.
+            try herd.machine.write(
+                "# \(String(repeating: "x", count: 500))\n" + rules, to: stage.shared + "/long")
+            try node.order("access", "set", stage.shared + "/long")
+            try herd.until("the repository has the first rules") {
+                try stage.stored(in: "archive", "matriarch.json").contains {
+                    try Files.readText($0).contains("xxx")
+                }
+            }
             try node.order("access", "set", stage.shared + "/rules")
             try node.archiveFromPlainCopy(of: herd, running: "insert into notes values ('foreign')")
             #expect(try node.order("backup", "list").output.contains("has archived timeline 2"))
@@ -74,6 +83,9 @@ extension RealPostgres {
             try node.order("switchover")
             #expect(try herd.primary().view().timeline == 3)
             try stage.sql("insert into notes values ('b')")
+            for note in try stage.stored(in: "archive", "matriarch.json") {
+                try Tool.run(["truncate", "-s5", note])
+            }
             try stage.withCopy(on: node, ["--latest"]) { copy, _ in
                 let restored = try copy.value(Self.notes)
                 #expect(restored == "a b")

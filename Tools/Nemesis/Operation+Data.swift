@@ -132,10 +132,9 @@ extension Operator {
 
     /// Sets what only the new version knows while the reserve is away, and asks for the rollback.
     private func outgrowTheReserve() throws -> String {
-        guard let name = try herd.primary().view().upgrade?.reserve, name != desk.name else {
-            return "the reserve stays"
-        }
+        guard let name = try herd.primary().view().upgrade?.reserve else { return "there is no reserve" }
         let reserve = try herd.node(name)
+        desk = draw(herd.others(than: reserve))
         try reserve.losePower()
         let result = order(["config", "set", "transaction_timeout=1h"])
         try reserve.returnPower()

@@ -17,7 +17,7 @@ final class Operator {
     let history: History
     let auditor: Auditor
     /// Where the commands of the operation at hand are given.
-    private(set) var desk: HerdNode
+    var desk: HerdNode
     var errands: [Errand] = []
     /// What the existing judges found in restored copies.
     var complaints: [String] = []

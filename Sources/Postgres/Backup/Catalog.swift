@@ -130,6 +130,8 @@ public struct BackupCatalog: Hashable, Sendable {
     public var foreignTimelines: [Timeline] = []
     /// What the primary has last written into the repository.
     public var note: RepositoryNote?
+    /// Why that can't be read. It keeps no restore from working, and the primary writes it anew.
+    public var noteFailure: String?
     /// The directory that takes the WAL now; nil until the repository is told of a change of version.
     public var archive: String?
     /// The version has changed since the last backup, so the next one must be full.

@@ -146,8 +146,10 @@ private struct CatalogReading {
                 if !line.contains("/") { places[line] = "\(path)/\(line)" }
             }
         }
-        var note: RepositoryNote?
-        if let place = places[RepositoryNote.name] { note = try RepositoryNote(try run("repo-get", place)) }
+        var (note, noteFailure): (RepositoryNote?, String?)
+        if let place = places[RepositoryNote.name] {
+            do { note = try RepositoryNote(try run("repo-get", place)) } catch { noteFailure = "\(error)" }
+        }
         let foreign = Set(note?.foreignTimelines ?? []).union(
             cluster?.foreign(segments: listing.timelines, histories: listing.histories) ?? [])
         let (timeline, history, histories) = try history(
@@ -164,7 +166,7 @@ private struct CatalogReading {
             return nil
         }
         (catalog.systemIdentifier, catalog.version) = (info.systemIdentifier, info.version)
-        (catalog.note, catalog.foreignTimelines) = (note, foreign.sorted())
+        (catalog.note, catalog.noteFailure, catalog.foreignTimelines) = (note, noteFailure, foreign.sorted())
         return catalog
     }
 

@@ -25,14 +25,14 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
 
     init(_ json: String) throws(BackupError) {
         do { self = try JSONDecoder().decode(Self.self, from: Data(json.utf8)) } catch {
-            throw BackupError("\(Self.name) in the repository's archive can't be read: remove it (\(error))")
+            throw BackupError("\(Self.name) in the repository's archive is damaged (\(error))")
         }
     }
 
     /// Blocks.
     public func push(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
         let file = "\(tool.directory)/\(Self.name)"
-        do { try Files.overwrite(file, Array(try JSONEncoder().encode(self))) } catch {
+        do { try Files.replaceDurably(file, Array(try JSONEncoder().encode(self))) } catch {
             throw BackupError("\(file) can't be written: \(error)")
         }
         let words = [PgBackRest.impatience, "archive-push", file]

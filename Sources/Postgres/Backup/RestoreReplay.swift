@@ -73,7 +73,7 @@ struct RestoreReplay {
         preparedLimit = max(preparedLimit, control.required["max_prepared_transactions"] ?? 0)
         while true {
             let (log, exit) = try replay(control, isWanted, onProgress)
-            try Files.overwrite(restore.logFile, log.bytes)
+            try Files.replaceDurably(restore.logFile, log.bytes)
             outcome.lastCommit = log.lastCommit ?? outcome.lastCommit
             if let record = log.tablespaceRecord, mended.insert(record).inserted {
                 try tablespaces.redirect(createdAt: record)

@@ -42,11 +42,11 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     /// - Parameters:
     ///   - major: the version to take where several would do.
     ///   - directory: where the chosen version's programs are; nil has them looked for.
-    /// - Returns: the plan, the tool with the programs of the chosen version, and that version's note.
+    /// - Returns: the plan, the tool with the programs of the chosen version, and that version's catalog.
     public func plan(
         to target: RestoreTarget, major: Int? = nil, programsIn directory: String? = nil, by tool: PgBackRest,
         isWanted: @escaping () -> Bool
-    ) throws -> (plan: RestorePlan, tool: PgBackRest, note: RepositoryNote?) {
+    ) throws -> (plan: RestorePlan, tool: PgBackRest, catalog: BackupCatalog) {
         var cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
         cluster?.systems = systems ?? []
         let all = try BackupCatalog.read(tool, cluster: cluster, withFormer: true, isWanted: isWanted)
@@ -59,11 +59,11 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         }
         guard let wanted = Int(catalog.version),
             try directory != nil || DataDirectory.binaryVersion(tool.instance) != catalog.version
-        else { return (plan, tool, catalog.note) }
+        else { return (plan, tool, catalog) }
         let place = directory ?? (programs?.major == wanted ? programs?.directory : nil)
         let instance = try tool.instance.withPrograms(PostgresPrograms(major: wanted, directory: place))
         let other = PgBackRest(instance, stanza: tool.stanza, directory: tool.directory)
-        return (plan, other, catalog.note)
+        return (plan, other, catalog)
     }
 }
 

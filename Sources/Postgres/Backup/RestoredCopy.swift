@@ -64,7 +64,7 @@ public struct RestoredCopy {
                 ("unix_socket_permissions", "0700"),
             ])
         // The errors of an earlier attempt must not be taken for this one's.
-        try Files.overwrite(logFile, [])
+        try Files.replace(logFile, "")
         // pg_ctl hands its arguments to a shell, and keeps them for a restart.
         let environment = Self.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
         let starter = try ChildProcess.spawn(

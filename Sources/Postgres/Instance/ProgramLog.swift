@@ -24,7 +24,7 @@ extension PostgresInstance {
         guard let file = logFile(of: program) else { return "" }
         do {
             try Files.makeDirectory(Files.directory(of: file))
-            try Files.overwrite(file, Array(text.utf8.suffix(Self.mostLogBytes)))
+            try Files.replaceDurably(file, Array(text.utf8.suffix(Self.mostLogBytes)))
             return " (log: \(file))"
         } catch { return " (its log can't be kept: \(error))" }
     }

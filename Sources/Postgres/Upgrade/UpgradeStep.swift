@@ -81,13 +81,27 @@ struct UpgradeStep {
         try files.advance(&record, to: .installed)
     }
 
+    /// The pushes of WAL fail until this is done, and each holds pgBackRest's lock for a moment.
+    private func tellRepository(_ policy: BackupPolicy) throws {
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza)
+        let (lockIsHeld, deadline) = (Int32(50), Deadline.after(.seconds(10)))
+        while true {
+            do throws(BackupError) {
+                try tool.run(
+                    [PgBackRest.impatience, "--no-online", "stanza-upgrade"], within: .seconds(120),
+                    isWanted: { !context.cancellation.isCancelled })
+                return
+            } catch {
+                if error.status != lockIsHeld || Deadline.isPast(deadline) { throw error }
+            }
+            Deadline.pause(.milliseconds(100))
+        }
+    }
+
     /// A repository that can't be reached does not delay the statistics, and they are gathered once.
     private func tend(analyzes: Bool, _ policy: BackupPolicy?) throws {
         let repository = Result {
-            guard let policy else { return }
-            try PgBackRest(instance, stanza: policy.repository.stanza).run(
-                [PgBackRest.impatience, "--no-online", "stanza-upgrade"], within: .seconds(120),
-                isWanted: { !context.cancellation.isCancelled })
+            if let policy { try tellRepository(policy) }
         }
         if analyzes, context.verified.analyzedUpgrade != plan.id {
             let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []

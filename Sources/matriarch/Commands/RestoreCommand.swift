@@ -190,7 +190,7 @@ struct RestoreCommand {
         if request.copy != nil, source.location.hasPrefix("/") {
             try destination.checkApart(from: instance, and: [source.location])
         }
-        let chosen: (plan: RestorePlan, tool: PgBackRest, note: RepositoryNote?)
+        let chosen: (plan: RestorePlan, tool: PgBackRest, catalog: BackupCatalog)
         do {
             chosen = try source.plan(
                 to: request.target, major: request.major,
@@ -200,6 +200,10 @@ struct RestoreCommand {
             throw request.repository.map(error.explained) ?? error
         }
         let plan = chosen.plan
+        if let why = chosen.catalog.noteFailure, request.repository != nil {
+            Transcript.complain(
+                "warning: \(why); the access rules are the backup's, and the timeline may be a copy's\n")
+        }
         // A new cluster has no clients yet, and may be the only way back.
         let work = try RestoreWork(
             "backup \(plan.backup) with \(request.targetFlag)", into: destination, by: process,
@@ -223,7 +227,7 @@ struct RestoreCommand {
                 receipt.lastTransaction = outcome.lastCommit?.description
                 let last = outcome.lastCommit.map { ["the last transaction that was restored is of \($0)"] }
                 receipt.lines = outcome.notes + (last ?? [])
-                if request.copy == nil, let note = chosen.note { try restore.keepRules(of: note) }
+                if request.copy == nil, let note = chosen.catalog.note { try restore.keepRules(of: note) }
                 receipt.lines +=
                     try request.copy.map { try start(restore, in: destination.path, port: $0.port) }
                     ?? adopt(destination.path, by: chosen.tool.instance)
