@@ -124,6 +124,35 @@ extension RealPostgres {
             #expect(try standby.value("select one from after") == "1")
         }
 
+        @Test("After a load at full speed on equal disks, a truncate brings all members back")
+        func loadAtFullSpeed() throws {
+            let herd = try Arena.makeHerd()
+            try herd.putDataOnSmallDisks()
+            try Arena.trial(on: herd, once: .counted(2)) { herd, _ in
+                var application = try herd.primary().entrance
+                try Session(application, within: .seconds(10)).run(
+                    """
+                    create role shop login password 'shop'; create table bulk (text text);
+                    alter table bulk alter text set storage plain; grant all on bulk to shop
+                    """)
+                (application.user, application.password) = ("shop", "shop")
+                let script = herd.directory + "/fill.sql"
+                try herd.machine.write(
+                    "insert into bulk select repeat('x', 7000) from generate_series(1, 3000);", to: script)
+                #expect(throws: LabError.self) {
+                    try PgBench.run(application, ["-f", script], clients: 4, for: .seconds(120))
+                }
+                try herd.until("the operator has truncated the table", within: Arena.patience) {
+                    (try? Session(herd.nodes[0].entrance, within: .seconds(10)).run("truncate bulk")) != nil
+                }
+                try herd.until(herd.isWhole, within: .seconds(120))
+                for node in herd.nodes {
+                    print(
+                        "↳", node.name, node.log().contains("No space left"), node.log().contains("too full"))
+                }
+            }
+        }
+
         @Test("No restore takes a disk to the limit")
         func restoresStayBelow() throws {
             let herd = try Arena.makeHerd(nodes: 1, settings: ["disk_read_only_at": "50%"])

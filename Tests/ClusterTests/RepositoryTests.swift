@@ -114,6 +114,10 @@ extension RealPostgres {
             try stage.refused(flags, "pg1", "install pgbackrest 2.")
             try herd.machine.write("#!/bin/sh\necho pgBackRest 2.33\n", to: program, mode: 0o755)
             try stage.refused(flags, "pg1", "2.33", "too old", "apt.postgresql.org")
+            if ChosenPostgres.major == 17 {
+                try herd.machine.write("#!/bin/sh\necho pgBackRest 2.53\n", to: program, mode: 0o755)
+                try stage.refused(flags, "too old", "2.53.1")
+            }
             try Tool.run(["ln", "-sf", herd.machine.pgBackRest, program])
 
             var before = try stage.listing(theirs)

@@ -132,6 +132,24 @@ extension RealPostgres {
             #expect(try session.value(Self.notes) == "a")
         }
 
+        @Test("An operator's archive_command that fails has its own error in the status, without its secrets")
+        func ownCommand() throws {
+            let stage = try RestoreStage(nodes: 1)
+            let (herd, node) = (stage.herd, stage.herd.nodes[0])
+            defer { _ = try? herd.destroy() }
+            let place = stage.shared + "/archive"
+            let command = "echo key sesame-4711 >&2; cp %p \(place)/%f"
+            try node.order("config", "set", "archive_command=" + command)
+            try herd.until("Postgres has the command") { try stage.sql("show archive_command") == command }
+            _ = try node.switchWAL()
+            try herd.until("the status has the cause", within: Arena.patience) {
+                try node.order("status", "--json").output.contains(#/No such file.*archive_command\.log/#)
+            }
+            #expect(try !node.order("status", "--json").output.contains("sesame"))
+            try herd.machine.makeDirectory(place)
+            try herd.until("the alarm ends", within: Arena.patience) { try node.shows("archive_failing", 0) }
+        }
+
         @Test("A slow archive raises the alarm and shows its RPO, and a failing one pgBackRest's error")
         func slowArchive() throws {
             let stage = try RestoreStage(nodes: 1) { herd in

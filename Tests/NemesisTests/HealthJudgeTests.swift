@@ -114,6 +114,16 @@ import Testing
         expect(Judges.restore(deeds, began: 10, found: found), complaint)
     }
 
+    @Test(arguments: [([1], ""), ([1, 2], ""), ([2], "LOST: insert 1"), ([1, 3], "INVENTED: 3")])
+    func aCopyOfAMomentHasWhatCameBeforeAndNothingLater(_ found: [Int], _ complaint: String) {
+        let deeds = [
+            Deed("a", .insert, number: 1, .done, sent: 0, answered: 50_000),
+            Deed("a", .insert, number: 2, .done, sent: 90_000, answered: 120_000),
+            Deed("a", .insert, number: 3, .done, sent: 130_000, answered: 140_000),
+        ]
+        expect(Judges.restore(deeds, to: 100_000, found: found), complaint)
+    }
+
     @Test func noOperationHasTheNameOfAnotherOrOfAStrike() {
         let names = Nemesis.strikeNames + Nemesis.operationNames
         #expect(Set(names).count == names.count)
