@@ -146,10 +146,6 @@ extension RealPostgres {
                     (try? Session(herd.nodes[0].entrance, within: .seconds(10)).run("truncate bulk")) != nil
                 }
                 try herd.until(herd.isWhole, within: .seconds(120))
-                for node in herd.nodes {
-                    print(
-                        "↳", node.name, node.log().contains("No space left"), node.log().contains("too full"))
-                }
             }
         }
 
