@@ -160,6 +160,7 @@ extension RealPostgres {
             let herd = try Arena.makeHerd(settings: ["synchronous_mode": "quorum"])
             let witness = herd.nodes[2]
             try witness.configure(["node_kind": "witness", "postgres_bin_directory": "/nonexistent"])
+            try RestoreStage.wrapPgBackRest(herd.machine.pgBackRest, of: herd, in: "")
             try herd.story(once: .counted(1)) {
                 let primary = try herd.primary()
                 let standby = try #require(herd.others(than: primary).first { $0 !== witness })
@@ -177,8 +178,9 @@ extension RealPostgres {
                 try herd.until("the segment is archived") {
                     try !herd.repositoryFiles(segment + "-*").isEmpty
                 }
-                let flags = try #require(told[primary.name]?.firstMatch(of: #/pgbackrest( --config.*)/#)).1
-                let backup = try primary.script(herd.machine.pgBackRest + flags)
+                let command = try #require(told[primary.name]?.firstMatch(of: #/\S+ --config.*/#)).0
+                #expect(command.hasPrefix(herd.directory + "/pgbackrest "))
+                let backup = try primary.script(String(command))
                 #expect(backup.status == 0, "\(backup.output)\(backup.error)")
             }
         }
