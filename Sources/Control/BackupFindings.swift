@@ -42,7 +42,7 @@ extension StatusReport {
         let queue =
             lag.segments == 0
             ? "no segment waits" : "\(lag.segments) segments wait, the oldest for \(lag.seconds) s"
-        return (lag.rpoSeconds.map { "RPO at most \($0) s" } ?? "RPO without a bound (archive_timeout)")
+        return (lag.rpoSeconds.map { "RPO at most \($0) s" } ?? "RPO unknown")
             + "; " + queue
     }
 

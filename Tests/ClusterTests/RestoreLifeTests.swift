@@ -126,6 +126,7 @@ extension RealPostgres {
             try herd.machine.write("", to: copy.directory + "/copied-once")
             let said = try node.demand(copy.words(to: "--to-time", time), within: .seconds(180))
             #expect(said.contains("max_prepared_transactions is raised"), "\(said)")
+            #expect(said.contains("shared_preload_libraries leaves out gone"), "\(said)")
             #expect(Files.exists(copy.directory + "/copied-once"))
             let session = try Session(copy.door, within: .seconds(30))
             try session.run("commit prepared 'half'")

@@ -38,7 +38,7 @@ extension RealPostgres {
             try expect("a", from: ["--to-time", old], stage)
             try stage.expectRefusal(["--latest"], saying: "--major \(ChosenPostgres.major) can be restored")
             try node.order("backup", "create")
-            try stage.sql("insert into notes values ('b')", "select pg_sleep(1.1)")
+            try stage.sql("insert into notes values ('b')")
             let (new, reserve) = (try stage.now(), try herd.reserve())
             func alarms() -> [Substring] {
                 herd.nodes.flatMap { $0.log().matches(of: #/Z error: .*event=.*/#).map(\.0) }

@@ -81,7 +81,10 @@ public struct Restore {
             try Files.replaceDurably(workDirectory + "/copied", Array(name.utf8))
         }
         let settings = RestoredSettings(instance: instance)
-        var outcome = Outcome(notes: try settings.fit())
+        // What an earlier run has changed in the settings is told too.
+        let (notes, changes) = (workDirectory + "/notes", try settings.fit())
+        _ = try Files.append(notes, Array(changes.map { $0 + "\n" }.joined().utf8))
+        var outcome = Outcome(notes: try Files.readText(notes).split(separator: "\n").map(String.init))
         if Files.exists(replayedMarker) { return outcome }
         var replay = RestoreReplay(self)
         try replay.run(&outcome, isWanted, onProgress)

@@ -49,6 +49,10 @@ struct CopySettings {
                 let plain = lines.map { $0.replacing(#/  # line \d+$/#, with: "") }
                 try Files.replaceDurably(file, Array(AccessRules.text(plain).utf8))
             }
+            // Scripts for release 0.3 give these to `access set`.
+            for (name, lines) in [("origin_hba.conf", rules), ("origin_ident.conf", try maps())] {
+                try Files.replaceDurably(copy.data(name), Array(AccessRules.text(lines).utf8))
+            }
         }
         if Files.exists(automatic) {
             try Files.replaceDurably(automatic, try Self.text(of: [automatic], without: Self.originKeys))

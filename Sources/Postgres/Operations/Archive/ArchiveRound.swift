@@ -30,8 +30,10 @@ struct ArchiveRound {
             upTo: max(upTo, min(plan.from ?? .zero, primary.written)),
             nextAt: isBusy ? primary.written : LSN((primary.segment + 1) * bytes))
         outcome.failure = backlog.failure ?? own.failure ?? slowness(own, timeout: primary.timeout)
+        // No restore gets past a former primary's WAL that is missing, and nobody knows how old that is.
+        let timeout = backlog.firstOpen == nil ? primary.timeout : 0
         outcome.lag = ArchiveLag(
-            segments: own.queue.segments, seconds: own.queue.seconds, archiveTimeout: primary.timeout)
+            segments: own.queue.segments, seconds: own.queue.seconds, archiveTimeout: timeout)
         outcome.missing = backlog.gap
         return outcome
     }
