@@ -27,7 +27,7 @@ extension RealPostgres {
         @Test("A commit that is cancelled while no standby gets WAL is not acknowledged and then lost")
         func cancelledCommitAndFailover() throws {
             try Self.withCluster { herd, primary in
-                _ = try Self.stopWalsenders(of: primary)
+                _ = try primary.stopWalsenders()
                 let told = try Self.newest.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: primary.entrance,
                     through: primary.entrance)
@@ -56,7 +56,7 @@ extension RealPostgres {
                 try cancelSleeps()
 
                 let readers = try doors.map(Reader.init)
-                let walsenders = try Self.stopWalsenders(of: primary)
+                let walsenders = try primary.stopWalsenders()
                 try cancelSleeps()
                 let watch = try Session(primary.database, within: .seconds(10))
                 for (count, (client, door, other)) in ways.enumerated() {
@@ -100,15 +100,6 @@ extension RealPostgres {
             }
             try herd.destroy()
         }
-
-        fileprivate static func stopWalsenders(of primary: HerdNode) throws -> [Processes.Entry] {
-            let walsenders = try ProcessTable.children(of: try primary.process(.postmaster).pid).filter {
-                ProcessTable.title(of: $0.pid).contains("walsender")
-            }
-            try #require(walsenders.count == 2)
-            for process in walsenders { Processes.signal(SIGSTOP, process) }
-            return walsenders
-        }
     }
 }
 
@@ -131,7 +122,7 @@ extension RealPostgres.VersionTests {
                 let slept = try client.cancel(
                     "select pg_sleep(100)", waitingFor: "PgSleep", at: old.entrance, through: new.entrance)
                 #expect(slept == "error 57014")
-                let walsenders = try Cancels.stopWalsenders(of: primary)
+                let walsenders = try primary.stopWalsenders()
                 let told = try client.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: old.entrance, through: new.entrance
                 )

@@ -171,10 +171,7 @@ extension RealPostgres {
             let watch = try Session(primary.database, within: .seconds(30))
             let plain = try Session(node.entrance, within: .seconds(30))
             try watch.run("create table t (value int)")
-            let walsenders = try ProcessTable.children(of: try primary.process(.postmaster).pid).filter {
-                ProcessTable.title(of: $0.pid).contains("walsender")
-            }
-            for process in walsenders { Processes.signal(SIGSTOP, process) }
+            let walsenders = try primary.stopWalsenders()
             defer { for process in walsenders { Processes.signal(SIGCONT, process) } }
             let told = try CancellingClient(manner: "").cancel(
                 "insert into t values (1)", waitingFor: "SyncRep", at: node.entrance, through: other.entrance)
