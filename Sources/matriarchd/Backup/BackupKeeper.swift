@@ -45,6 +45,8 @@ final class BackupKeeper {
         var noteFailure: String?
         /// When the archive is looked at for foreign timelines next.
         var lookAt: Int64 = 0
+        /// Switchovers that wait for a look which begins after they were asked for.
+        var awaitingLook: [() -> Void] = []
         /// The note is not pushed again before this time.
         var noteAt: Int64 = 0
     }
@@ -150,7 +152,7 @@ final class BackupKeeper {
             read(document, archive, isPastFork: isPastFork)
         }
         let isRecorded = record(over: document.backupRecord)
-        if duty?.lookAt ?? .max <= Self.seconds { lookForTimelines {} }
+        if duty?.lookAt ?? .max <= Self.seconds { look() }
         pushNote(of: document)
         if backup == nil, duty?.attempt == nil { startBackup(mayPlan: archive != nil) }
         wake(in: isRecorded && (isPastFork || archive?.failure != nil) ? 5 : 1)
@@ -188,16 +190,27 @@ final class BackupKeeper {
     ///
     /// - Parameter done: called when that is proposed, or can't be found out.
     func lookForTimelines(_ done: @escaping () -> Void) {
-        guard looking == nil, let policy = duty?.policy, let archive = duty?.catalog?.archive else {
-            return done()
-        }
+        guard duty != nil, duty?.readingFailure == nil else { return done() }
+        duty?.awaitingLook.append(done)
+        duty?.lookAt = 0
+        look()
+    }
+
+    private func look() {
+        guard looking == nil, let policy = duty?.policy, let archive = duty?.catalog?.archive,
+            let waiting = duty?.awaitingLook
+        else { return }
+        duty?.awaitingLook = []
         duty?.lookAt = Self.seconds + Self.lookInterval
         let tool = PgBackRest(node.configuration.postgresInstance, stanza: policy.repository.stanza)
         looking = BackupJob.start("backup-timelines", on: loop) { job throws(BackupError) in
             try BackupCatalog.timelines(in: archive, tool) { job.isWanted }
         } then: { [self] job, result in
             looking = nil
-            defer { done() }
+            defer {
+                for done in waiting { done() }
+                wake(in: 0)
+            }
             // The next reading reports a repository that can't be read.
             guard job.isWanted, let document = node.document, case .success(let found) = result else {
                 return
@@ -205,7 +218,10 @@ final class BackupKeeper {
             let known = duty?.catalog?.foreignTimelines ?? []
             let all = Set(known + found.filter { $0 > document.maximumTimeline }).sorted()
             duty?.catalog?.foreignTimelines = all
-            if all != known { _ = record(over: document.backupRecord) }
+            guard all != known else { return }
+            // The switchover must not overtake this record, so it does not wait for an earlier one.
+            isSubmitting = false
+            _ = record(over: document.backupRecord)
         }
     }
 
@@ -265,6 +281,8 @@ final class BackupKeeper {
             duty.readAt =
                 Self.seconds + min(BackupPlanner.pause(after: duty.failedReadings), Self.readingInterval)
             duty.failedReadings += 1
+            // Each has a timeout of its own.
+            duty.awaitingLook = []
         }
         if let attempt = duty.attempt, let label = attempt.label {
             var progress = BackupProgress(.done)
