@@ -106,14 +106,16 @@ public struct PostgresInstance: Hashable, Sendable {
 
     /// Runs one of Postgres's programs to its end, with English messages, and returns its standard output.
     ///
+    /// - Parameter keepsLog: false for a probe, which must not wait for the disk of the logs.
     /// - Throws: with the last lines of its output, when it fails or needs longer than `limit` seconds.
-    func run(_ name: String, _ arguments: [String], limit: Int64) throws -> String {
+    func run(_ name: String, _ arguments: [String], limit: Int64, keepsLog: Bool = false) throws -> String {
         let (exit, output, error) = try ChildProcess.run(
             program(name), arguments, environment: Self.plainEnvironment,
             until: BootClock.now() + limit * 1_000_000_000)
         guard exit.isSuccess else {
             let said = error.isEmpty ? output : error
-            throw PostgresError.refused(name, "\(exit): \(Self.errorLines(said))")
+            let log = keepsLog ? keepLog(of: name, output + error) : ""
+            throw PostgresError.refused(name, "\(exit): \(Self.errorLines(said))" + log)
         }
         return output
     }

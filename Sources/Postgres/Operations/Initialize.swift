@@ -41,7 +41,7 @@ struct Initialize {
             [
                 "-D", unfinished, "-U", credentials.adminRole, "--data-checksums", "--encoding=UTF8",
                 "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256",
-            ], limit: 300)
+            ], limit: 300, keepsLog: true)
         // The server log and the agent's log often end up in one stream.
         let prefix = "\nlog_line_prefix = 'postgres %m [%p] %q%u@%d %r '\n"
         // `archive_mode` takes a restart, so it is on before there is anything to archive to.

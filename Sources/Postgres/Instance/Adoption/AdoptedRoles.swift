@@ -137,7 +137,7 @@ struct AdoptedRoles {
         guard exit.isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
             let found = Found(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
         else {
-            let said = PostgresInstance.errorLines(error + output)
+            let said = old.cause(ofFailed: "adopt", saying: error + output)
             throw PostgresError.refused("creating the role \(old.adminRole)", said)
         }
         return notes(found)
