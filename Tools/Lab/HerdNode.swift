@@ -219,9 +219,12 @@ public final class HerdNode: Sendable {
 
     /// As `command`, for one that reads the node's files where those are on its `volume`.
     public func commandWithVolume(_ words: [String], within limit: Duration) throws -> Tool.Outcome {
-        try Tool.attempt(
-            place.prefix + withVolume + installation.machine.asPostgres + [programs["matriarch"]] + words
-                + ["--config", configurationPath], within: limit)
+        try runWithVolume([programs["matriarch"]] + words + ["--config", configurationPath], within: limit)
+    }
+
+    /// Runs any program as the Postgres user, with the node's own disk at `volume`.
+    public func runWithVolume(_ words: [String], within limit: Duration) throws -> Tool.Outcome {
+        try Tool.attempt(place.prefix + withVolume + installation.machine.asPostgres + words, within: limit)
     }
 
     /// Runs one of our programs with this node's configuration, as the Postgres user, to its end.

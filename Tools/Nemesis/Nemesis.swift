@@ -317,6 +317,7 @@ public final class Nemesis {
         if admin != nil { say(HealthJudge.summary(history.facts)) }
         let view = try herd.primary().view()
         say("term \(view.term), timeline \(view.timeline ?? 0); \(refusals) orders were refused")
+        try admin?.restoreWholeCluster()
     }
 
     /// Each member holds what the primary holds.

@@ -16,6 +16,11 @@ extension Operation {
             let before = admin.hasBackup ? "" : admin.takeBackup("full") + "; "
             return before + (try admin.restore())
         },
+        Operation(name: "prepared-transaction", need: .repository) { admin in
+            let before = admin.hasBackup ? "" : admin.takeBackup("full") + "; "
+            return before + (try admin.restoreWithPreparedTransaction())
+        },
+        Operation(name: "slow-archive", need: .repository) { try $0.slowArchiveDown() },
         Operation(name: "plain-copy", need: .repository) { admin in
             // The copy runs on the programs that the cluster began with.
             guard admin.hasBackup, admin.upgradedTo == nil else { return "there is no backup to copy" }
@@ -71,16 +76,47 @@ extension Operator {
     }
 
     /// Restores the latest state beside a member, and looks there for each row that was acknowledged before.
-    fileprivate func restore() throws -> String {
+    fileprivate func restore(then examine: (Session) throws -> Void = { _ in }) throws -> String {
         let (copy, began) = (try RestoredPostgres(beside: desk), history.now)
         let result = order(copy.words(to: "--latest"))
         if result.isDone {
             let session = try Session(copy.door, within: .seconds(30))
             let deeds = Rollback.survivors(of: history.deeds, after: rollbacks)
             complaints += try InsertLoad().judge(deeds, restoredFrom: began, session)
+            try examine(session)
         }
         try copy.remove()
         return "\(result)"
+    }
+
+    /// The backup knows a lower `max_prepared_transactions` than the WAL after it.
+    fileprivate func restoreWithPreparedTransaction() throws -> String {
+        func session() throws -> Session { try Session(desk.entrance, within: .seconds(30)) }
+        let limit = Int(try session().value("show max_prepared_transactions") ?? "") ?? 0
+        for words in [
+            ["config", "set", "max_prepared_transactions=\(limit + 1)"], ["restart", "--rolling"],
+        ] {
+            let result = order(words)
+            guard result.isDone else { return "\(result)" }
+        }
+        try session().run("begin; insert into nemesis_visits values ('half'); prepare transaction 'half'")
+        let text = try restore { try $0.run("commit prepared 'half'") }
+        try session().run("commit prepared 'half'")
+        return "max_prepared_transactions is raised and a transaction is prepared; " + text
+    }
+
+    /// The archive stays slow until the mending, so a loss that follows meets a queue.
+    fileprivate func slowArchiveDown() throws -> String {
+        let primary = try herd.primary()
+        let session = try Session(primary.database, within: .seconds(30))
+        try herd.machine.write("", to: scene.slowMark)
+        try herd.until("the metrics show WAL that has waited for 5 s", within: Scene.limit) {
+            pause(.seconds(1))
+            try session.run("select pg_logical_emit_message(true, 'slow', ''); select pg_switch_wal()")
+            let metrics = try primary.get("/metrics").body
+            return metrics.contains(#/matriarch_archive_rpo_seconds\{.*\} (6[5-9]|[7-9]\d|\d{3})/#)
+        }
+        return unannounced("each push to the archive takes 8 s more")
     }
 
     /// conda-forge's new major may be older than Debian's newest minor, and then refuses its schema: 18.6

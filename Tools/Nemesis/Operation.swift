@@ -44,10 +44,12 @@ struct Operation: Sendable {
     var standsAlone = false
     /// Whether it makes other operations impossible for the rest of the run.
     var isFinal = false
+    var needsDisks = false
     /// - Returns: what was done, in words.
     let act: @Sendable (Operator) throws -> String
 
-    static let all = settings + rules + rotations + certificates + backups + versions + members + quietFaults
+    static let all =
+        settings + rules + rotations + certificates + backups + disks + versions + members + quietFaults
 
     /// Those that a run asks for and this machine can do; it says which it leaves out.
     ///
@@ -55,7 +57,10 @@ struct Operation: Sendable {
     static func possible(in options: Nemesis.Options) throws -> [Operation] {
         try all.filter { operation in
             guard options.only.isEmpty || options.only.contains(operation.name) else { return false }
-            guard let remedy = operation.need?.remedy(archives: options.archives) else { return true }
+            let noDisks = operation.needsDisks && !HangingDisk.isPossible ? "provide loop devices" : nil
+            guard let remedy = noDisks ?? operation.need?.remedy(archives: options.archives) else {
+                return true
+            }
             if !options.only.isEmpty { throw LabError("\(operation.name) can't be done here: \(remedy)") }
             say("\(operation.name) is left out: \(remedy)")
             return false

@@ -35,6 +35,11 @@ final class Operator {
 
     var herd: Herd { scene.herd }
 
+    /// The programs of the version that the data has now.
+    var programs: String {
+        upgradedTo.flatMap { try? PostgresInstallation.installed($0).bin } ?? desk.postgresBin
+    }
+
     init(_ scene: Scene, _ files: MemberFiles, _ history: History) {
         (self.scene, self.files, self.history) = (scene, files, history)
         desk = scene.herd.nodes[0]

@@ -2,6 +2,7 @@ internal import Consensus
 internal import FoundationEssentials
 internal import Glibc
 internal import Lab
+internal import Platform
 
 /// The herd and all that can be broken of it. `mend` puts everything right, whatever it was.
 final class Scene {
@@ -30,11 +31,8 @@ final class Scene {
 
     /// - Parameter operations: those that the herd must be made for; nil in a run without an operator.
     init(nodes: Int, archives: Bool = false, operations: [Operation]? = nil) throws {
-        var settings = ["lease_duration": "2s"]
+        let settings = ["lease_duration": "2s"]
         let needs = (operations ?? []).map(\.need)
-        if needs.contains(.newerMajor) || needs.contains(.repository) {
-            settings["pgbackrest_program"] = Machine.newestPgBackRest
-        }
         var options = Herd.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
         // Mischief is done to the database postgres.
         options.database = "app"
@@ -44,6 +42,14 @@ final class Scene {
         disks = try HangingDisk.isPossible ? Scene.makeDisks(herd) : [:]
         files = operations == nil ? nil : try MemberFiles(herd, hasDisks: !disks.isEmpty)
         watch = SingleWriterWatch(at: herd.databaseDoors, isLocal: true)
+        if needs.contains(.newerMajor) || needs.contains(.repository) {
+            try herd.wrapPgBackRest(
+                Machine.newestPgBackRest ?? herd.machine.pgBackRest,
+                in: "case \"$*\" in *pg_wal/*) test -e \(slowMark) && sleep 8 ;; esac")
+        }
+        for node in herd.nodes.dropFirst() where operations != nil && hasDisks {
+            try node.configure(["wal_directory": node.volume + "/wal"])
+        }
         // So that this cable can be made long while it is in use.
         try herd.moveAway([herd.nodes[nodes - 1]], by: .zero)
     }
@@ -60,6 +66,9 @@ final class Scene {
     }
 
     var hasDisks: Bool { !disks.isEmpty }
+
+    /// While this file exists, each push to the archive takes eight seconds more.
+    var slowMark: String { herd.directory + "/slow-archive" }
 
     func beginStrike(seed: UInt64) { (random, drawn) = (SeededRandom(seed: seed), []) }
 
@@ -106,7 +115,7 @@ final class Scene {
         forgetful = node.name
         try losePower(of: node)
         let volume = hasDisks ? node.ownVolume : node.directory
-        for name in ["state"] + (keepingData ? [] : ["data", "data.diverged"]) {
+        for name in ["state"] + (keepingData ? [] : ["data", "data.diverged", "wal"]) {
             let path = "\(volume)/\(name)"
             if FileManager.default.fileExists(atPath: path) {
                 try FileManager.default.removeItem(atPath: path)
@@ -170,6 +179,7 @@ final class Scene {
     func mend() throws {
         try herd.network?.stretchCable(to: .zero)
         try archive?.mend()
+        if Files.exists(slowMark) { try Files.removeDurably(slowMark) }
         for node in herd.nodes {
             letDiskGoOn(of: node)
             if fullDisks.remove(node.name) != nil { try disks[node.name]?.makeRoom() }
