@@ -93,6 +93,99 @@ extension RealPostgres {
             #expect(try node.order("backup", "list").output.contains("has archived timeline 2"))
         }
 
+        @Test("Nor does it while an earlier look at the repository is still running")
+        func foreignTimelineDuringALook() throws {
+            let stage = try RestoreStage(nodes: 3) { herd in
+                let (program, shared) = (herd.machine.pgBackRest, herd.directory + "/shared")
+                let hold = """
+                    case "$*" in *history\\$*) if rm \(shared)/hold 2>/dev/null; then
+                        \(program) "$@"; until test -e \(shared)/go; do sleep 0.1; done; exec sleep 0.7
+                    fi ;; esac
+                    """
+                try herd.wrapPgBackRest(program, in: hold)
+            }
+            let (herd, node) = (stage.herd, try stage.herd.primary())
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule)
+            try node.order("backup", "create")
+            try herd.machine.write("", to: stage.shared + "/hold")
+            try herd.until("a look is held", within: Arena.patience) { !Files.exists(stage.shared + "/hold") }
+            try node.archiveFromPlainCopy(of: herd, running: "create table copied ()")
+            try herd.machine.write("", to: stage.shared + "/go")
+            try node.order("switchover")
+            #expect(try herd.primary().view().timeline == 3)
+        }
+
+        @Test("After a failover that took a copy's timeline, a switchover and a backup mend the archive")
+        func foreignTimelineAtAFailover() throws {
+            let stage = try RestoreStage(nodes: 3) { herd in
+                let blind = "case \"$*\" in *history\\$*) test -e \(herd.directory)/blind && exit ;; esac"
+                try herd.wrapPgBackRest(herd.machine.pgBackRest, in: blind)
+            }
+            let (herd, node) = (stage.herd, try stage.herd.primary())
+            defer { _ = try? herd.destroy() }
+            try herd.configureBackups(Herd.noSchedule + ["--archive-timeout", "5s"])
+            try stage.sql("create table notes as select 'a' as note")
+            try node.order("backup", "create")
+            try herd.machine.write("", to: herd.directory + "/blind")
+            try node.archiveFromPlainCopy(of: herd, running: "insert into notes values ('foreign')")
+            try node.losePower()
+            let survivor = herd.others(than: node)[0]
+            try herd.until(.primary(isNot: node.name), seenBy: [survivor], within: Arena.patience)
+            try Files.removeDurably(herd.directory + "/blind")
+            try node.returnPower()
+            try herd.until(herd.bearsALoss, within: Arena.patience)
+            try #require(try herd.primary().view().timeline == 2)
+            try stage.sql("insert into notes values ('b')")
+            _ = try herd.primary().switchWAL()
+            try herd.until("the status has the cause", within: Arena.patience) {
+                try herd.primary().order("status", "--json").output.contains("different checksum")
+            }
+
+            try survivor.order("switchover")
+            try survivor.order("backup", "create", within: .seconds(120))
+            try stage.sql("insert into notes values ('c')")
+            try stage.withCopy(on: survivor, ["--latest"]) { copy, _ in
+                let restored = try copy.value(Self.notes)
+                #expect(restored == "a b c")
+            }
+            try herd.until("the alarm ends", within: Arena.patience) {
+                try herd.primary().shows("archive_failing", 0)
+            }
+        }
+
+        @Test("A new cluster does not take the tablespace of the data that was set aside")
+        func tablespaceSetAside() throws {
+            let stage = try RestoreStage(nodes: 1)
+            let (herd, node) = (stage.herd, stage.herd.nodes[0])
+            defer { _ = try? herd.destroy() }
+            let (space, before) = (stage.shared + "/space", stage.shared + "/before")
+            for directory in [space, before] { try herd.machine.makeDirectory(directory) }
+            try herd.configureBackups(Herd.noSchedule)
+            try stage.sql(
+                "create tablespace space location '\(space)'",
+                "create table notes tablespace space as select 'a' as note")
+            try node.order("backup", "create")
+            try node.stop()
+            let state = ["state.a", "state.b"].map { "\(node.stateDirectory)/\($0)" }
+            try Tool.run(["mv", node.dataDirectory] + state + [before])
+            let words = ["restore", "--latest", "--new-cluster", "--repository", herd.repository]
+            let refused = try node.command(words, within: .seconds(180))
+            #expect(refused.status != 0 && refused.error.contains(space), "\(refused)")
+            #expect(try notes(in: before + "/data", stage).contains(#"= "a""#))
+
+            let link = before + "/data/pg_tblspc/" + (try Files.list(before + "/data/pg_tblspc")[0])
+            try Tool.run(["mv", space, before])
+            try herd.machine.makeDirectory(space)
+            try Tool.run(["ln", "-sfn", before + "/space", link])
+            try node.demand(words, within: .seconds(180))
+            try node.start()
+            try herd.until(herd.isWhole, within: Arena.patience)
+            try stage.sql("insert into notes values ('b')", "checkpoint")
+            #expect(try node.value(Self.notes) == "a b")
+            #expect(try notes(in: before + "/data", stage).contains(#"= "a""#))
+        }
+
         @Test("Settings that no longer fit do not stop a restore, and one that fails goes on where it was")
         func changedSettings() throws {
             let stage = try RestoreStage(nodes: 1)
@@ -155,7 +248,7 @@ extension RealPostgres {
         func slowArchive() throws {
             let stage = try RestoreStage(nodes: 1) { herd in
                 let slow = "case \"$*\" in *pg_wal/*) test -e \(herd.directory)/slow && sleep 8 ;; esac"
-                try RestoreStage.wrapPgBackRest(herd.machine.pgBackRest, of: herd, in: slow)
+                try herd.wrapPgBackRest(herd.machine.pgBackRest, in: slow)
             }
             let (herd, node) = (stage.herd, stage.herd.nodes[0])
             defer { _ = try? herd.destroy() }

@@ -30,13 +30,6 @@ struct RestoreStage {
     /// The primary's clock, for `--to-time`.
     func now() throws -> String { try sql("select clock_timestamp()") }
 
-    /// Has each node run pgBackRest through a script that begins with these lines.
-    static func wrapPgBackRest(_ program: String, of herd: Herd, in lines: String) throws {
-        let path = herd.directory + "/pgbackrest"
-        try herd.machine.write("#!/bin/sh\n\(lines)\nexec \(program) \"$@\"\n", to: path, mode: 0o755)
-        for node in herd.nodes { try node.configure(["pgbackrest_program": path]) }
-    }
-
     /// A port that nothing listens on.
     static func freePort() throws -> Int {
         let socket = try Sockets.listen(on: try #require(SocketAddress(host: "127.0.0.1", port: 0)))

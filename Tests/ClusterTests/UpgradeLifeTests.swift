@@ -11,7 +11,7 @@ extension RealPostgres {
         private func stage(nodes: Int, wrapper: (Herd) -> String = { _ in "" }) throws -> RestoreStage {
             let program = try #require(Machine.newestPgBackRest, "run scripts/pgbackrest")
             let stage = try RestoreStage(nodes: nodes) {
-                try RestoreStage.wrapPgBackRest(program, of: $0, in: wrapper($0))
+                try $0.wrapPgBackRest(program, in: wrapper($0))
             }
             try stage.herd.configureBackups(Herd.noSchedule)
             return stage

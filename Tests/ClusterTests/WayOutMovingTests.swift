@@ -160,7 +160,7 @@ extension RealPostgres {
             let herd = try Arena.makeHerd(settings: ["synchronous_mode": "quorum"])
             let witness = herd.nodes[2]
             try witness.configure(["node_kind": "witness", "postgres_bin_directory": "/nonexistent"])
-            try RestoreStage.wrapPgBackRest(herd.machine.pgBackRest, of: herd, in: "")
+            try herd.wrapPgBackRest(herd.machine.pgBackRest, in: "")
             try herd.story(once: .counted(1)) {
                 let primary = try herd.primary()
                 let standby = try #require(herd.others(than: primary).first { $0 !== witness })

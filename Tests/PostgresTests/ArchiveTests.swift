@@ -38,8 +38,10 @@ import Testing
         }
         let firstLacking = try #require(WALNames.segment(names[0], segmentBytes: 1 << 24)).number
         #expect(during.upTo.bytes >> 24 <= firstLacking)
+        #expect(try #require(during.lag).rpoSeconds == nil)
         try stage.open()
         #expect(try c.archiveAll(from: during.upTo, isBusy: kind == .opaque || kind == .library) == [])
+        if kind == .pgBackRest { #expect(try c.round(from: c.position).lag?.rpoSeconds != nil) }
         for name in names + (2...6).map({ WALNames.history($0) }) { #expect(stage.has(name), "\(name)") }
         #expect(try stage.text(of: "00000002.history").contains("a dead branch"))
         #expect(try stage.text(of: "00000004.history").hasPrefix("1\t"))

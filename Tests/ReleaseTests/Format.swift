@@ -47,6 +47,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "upgrade-report", type: UpgradeReport.self),
         Format(name: "parcel-piece", type: ParcelPiece.self),
         Format(name: "parcel-answer", type: ParcelLink.Answer.self),
+        Format(name: "repository-note", type: RepositoryNote.self),
         // A later release finishes what a crash has interrupted.
         Format(name: "release-mark", type: ReleaseMark.self),
     ]

@@ -329,6 +329,7 @@ struct Words {
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil
         report.replayed = try command["replayed"].map(position)?.lsn
         report.diskPercent = try optional("full")
+        report.holdsReplacedData = command.has("holds-replaced") ? true : nil
         report.notReady =
             command.has("not-ready") ? [ReadinessFault(.start, "no start", remedy: "edit")] : nil
         return report
