@@ -4,10 +4,6 @@
 public struct Instant: Hashable, Comparable, Codable, Sendable {
     public var nanoseconds: Int64
 
-    private enum CodingKeys: String, CodingKey {
-        case nanoseconds = "nanoseconds"
-    }
-
     public init(nanoseconds: Int64) { self.nanoseconds = nanoseconds }
 
     public static let zero = Instant(nanoseconds: 0)

@@ -15,51 +15,6 @@ public enum Message<Document: RegisterDocument>: Hashable, Codable, Sendable {
     /// Without a leader, members offer each other their register so that the newest is not stuck on one
     /// that cannot lead.
     case offer(term: Term, Entry<Document>, committed: Version)
-
-    private enum CodingKeys: String, CodingKey {
-        case preVote = "preVote"
-        case vote = "vote"
-        case voteAnswer = "voteAnswer"
-        case append = "append"
-        case appendAnswer = "appendAnswer"
-        case timeoutNow = "timeoutNow"
-        case release = "release"
-        case offer = "offer"
-    }
-
-    private enum PreVoteCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum VoteCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum VoteAnswerCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum AppendCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum AppendAnswerCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum TimeoutNowCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum ReleaseCodingKeys: String, CodingKey {
-        case term = "term"
-    }
-
-    private enum OfferCodingKeys: String, CodingKey {
-        case term = "term"
-        case _1 = "_1"
-        case committed = "committed"
-    }
 }
 
 public struct VoteRequest: Hashable, Codable, Sendable {
@@ -69,12 +24,6 @@ public struct VoteRequest: Hashable, Codable, Sendable {
     public var accepted: Version
     /// The highest term whose leader is known to have released it.
     public var releasedTerm: Term
-
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case accepted = "accepted"
-        case releasedTerm = "releasedTerm"
-    }
 
     public init(term: Term, accepted: Version, releasedTerm: Term) {
         self.term = term
@@ -93,15 +42,6 @@ public struct VoteAnswer<Document: RegisterDocument>: Hashable, Codable, Sendabl
     /// The voter's register when it is newer than the candidate's.
     public var newer: Entry<Document>?
     public var committed: Version
-
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case requestedTerm = "requestedTerm"
-        case isPreVote = "isPreVote"
-        case refusal = "refusal"
-        case newer = "newer"
-        case committed = "committed"
-    }
 
     public init(
         term: Term, requestedTerm: Term, isPreVote: Bool, refusal: VoteRefusal?,
@@ -141,15 +81,6 @@ public struct Append<Document: RegisterDocument>: Hashable, Codable, Sendable {
     /// The lease that this leader acts on.
     public var lease: Duration
 
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case sequence = "sequence"
-        case version = "version"
-        case entry = "entry"
-        case committed = "committed"
-        case lease = "lease"
-    }
-
     public init(
         term: Term, sequence: UInt64, version: Version, entry: Entry<Document>?, committed: Version,
         lease: Duration
@@ -173,13 +104,6 @@ public struct AppendAnswer: Hashable, Codable, Sendable {
     /// lease.
     public var coversLease: Bool
 
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case sequence = "sequence"
-        case stored = "stored"
-        case coversLease = "coversLease"
-    }
-
     public init(term: Term, sequence: UInt64, stored: Version, coversLease: Bool) {
         self.term = term
         self.sequence = sequence
@@ -191,10 +115,6 @@ public struct AppendAnswer: Hashable, Codable, Sendable {
 public struct TimeoutNow: Hashable, Codable, Sendable {
     /// The term that was released; the target ignores any other than its own.
     public var term: Term
-
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-    }
 
     public init(term: Term) { self.term = term }
 }

@@ -20,11 +20,6 @@ public struct Version: Hashable, Comparable, Codable, Sendable, CustomStringConv
     public var term: Term
     public var index: UInt64
 
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case index = "index"
-    }
-
     public init(term: Term, index: UInt64) {
         self.term = term
         self.index = index
@@ -43,11 +38,6 @@ public struct Entry<Document: RegisterDocument>: Hashable, Codable, Sendable {
     public var version: Version
     public var document: Document
 
-    private enum CodingKeys: String, CodingKey {
-        case version = "version"
-        case document = "document"
-    }
-
     public init(version: Version, document: Document) {
         self.version = version
         self.document = document
@@ -58,11 +48,6 @@ public struct Entry<Document: RegisterDocument>: Hashable, Codable, Sendable {
 public struct CastVote: Hashable, Codable, Sendable {
     public var candidate: MemberID
     public var nonce: BootNonce
-
-    private enum CodingKeys: String, CodingKey {
-        case candidate = "candidate"
-        case nonce = "nonce"
-    }
 
     public init(candidate: MemberID, nonce: BootNonce) {
         self.candidate = candidate
@@ -79,13 +64,6 @@ public struct HardState<Document: RegisterDocument>: Hashable, Codable, Sendable
     public var accepted: Entry<Document>?
     public var committed: Entry<Document>?
 
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case votedFor = "votedFor"
-        case accepted = "accepted"
-        case committed = "committed"
-    }
-
     public init() {}
 
     public var acceptedVersion: Version { accepted?.version ?? .none }
@@ -100,13 +78,6 @@ public struct Promise: Hashable, Codable, Sendable {
     public var instance: Instance
     public var term: Term
     public var until: Instant
-
-    private enum CodingKeys: String, CodingKey {
-        case leader = "leader"
-        case instance = "instance"
-        case term = "term"
-        case until = "until"
-    }
 
     public init(leader: MemberID, instance: Instance, term: Term, until: Instant) {
         self.leader = leader

@@ -4,11 +4,6 @@ public struct Voters: Hashable, Codable, Sendable {
     public private(set) var current: [MemberID]
     public private(set) var next: [MemberID]?
 
-    private enum CodingKeys: String, CodingKey {
-        case current = "current"
-        case next = "next"
-    }
-
     public init(_ current: [MemberID], next: [MemberID]? = nil) {
         self.current = Voters.normal(current)
         self.next = next.map(Voters.normal)

@@ -37,19 +37,6 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
     public var cause: EventRecord.Cause?
     public var former: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case time = "time"
-        case term = "term"
-        case node = "node"
-        case kind = "kind"
-        case level = "level"
-        case text = "text"
-        case rule = "rule"
-        case phases = "phases"
-        case cause = "cause"
-        case former = "former"
-    }
-
     /// - Parameter time: of the wall clock, as `WallClock.iso8601` writes it.
     public init(_ record: EventRecord, time: String = WallClock.iso8601()) {
         self.time = time

@@ -19,7 +19,7 @@ public struct AuthorityAnswer: Codable, Sendable {
     public var ownCertificates: [String]
 
     private enum CodingKeys: String, CodingKey {
-        case certificate = "certificate"
+        case certificate
         case ownCertificates = "own_certificates"
     }
 

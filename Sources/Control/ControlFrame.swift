@@ -7,12 +7,6 @@ public struct ControlRequest: Codable, Equatable, Sendable {
     /// Another agent passed it on; never passed on again.
     public var forwarded: Bool
 
-    private enum CodingKeys: String, CodingKey {
-        case command = "command"
-        case arguments = "arguments"
-        case forwarded = "forwarded"
-    }
-
     public init(command: String, arguments: [String: String] = [:], forwarded: Bool = false) {
         self.command = command
         self.arguments = arguments
@@ -43,19 +37,10 @@ enum ControlFrame {
 
     private struct Line: Codable {
         let line: String
-
-        private enum CodingKeys: String, CodingKey {
-            case line = "line"
-        }
     }
     private struct Exit: Codable {
         let exit: Int32
         let reason: String?
-
-        private enum CodingKeys: String, CodingKey {
-            case exit = "exit"
-            case reason = "reason"
-        }
     }
 
     enum Taken: Equatable {

@@ -22,11 +22,11 @@ public struct RotationProgress: Codable, Equatable, Sendable {
     public var trouble: String?
 
     private enum CodingKeys: String, CodingKey {
-        case file = "file"
+        case file
         case isStored = "stored"
-        case fingerprint = "fingerprint"
+        case fingerprint
         case outdatedFile = "outdated_file"
-        case trouble = "trouble"
+        case trouble
     }
 
     public init(

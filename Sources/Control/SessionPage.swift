@@ -13,11 +13,11 @@ public struct SessionPage: Hashable, Codable, Sendable {
         public var seenAs: String?
 
         private enum CodingKeys: String, CodingKey {
-            case pid = "pid"
-            case user = "user"
-            case database = "database"
-            case application = "application"
-            case state = "state"
+            case pid
+            case user
+            case database
+            case application
+            case state
             case usesTLS = "tls"
             case seenAs = "seen_as"
         }
@@ -41,8 +41,8 @@ public struct SessionPage: Hashable, Codable, Sendable {
 
         private enum CodingKeys: String, CodingKey {
             case seenAs = "seen_as"
-            case address = "address"
-            case node = "node"
+            case address
+            case node
         }
 
         public init(seenAs: String, address: String?, node: String) {
@@ -63,12 +63,12 @@ public struct SessionPage: Hashable, Codable, Sendable {
     public var isSecondLook = false
 
     private enum CodingKeys: String, CodingKey {
-        case node = "node"
-        case backends = "backends"
-        case clients = "clients"
-        case next = "next"
-        case failure = "failure"
-        case host = "host"
+        case node
+        case backends
+        case clients
+        case next
+        case failure
+        case host
         case isSecondLook = "second_look"
     }
 

@@ -32,14 +32,6 @@ public struct AccessDecision: Hashable, Codable, Sendable {
     public var text: String?
     public var method: String?
     public var remark: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case allowed = "allowed"
-        case line = "line"
-        case text = "text"
-        case method = "method"
-        case remark = "remark"
-    }
 }
 
 extension PostgresInstance {

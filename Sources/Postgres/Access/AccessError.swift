@@ -7,13 +7,6 @@ public struct AccessError: Error, Hashable, Codable, Sendable, CustomStringConve
     public var line: Int?
     public var reason: String
 
-    private enum CodingKeys: String, CodingKey {
-        case isOfIdent = "isOfIdent"
-        case file = "file"
-        case line = "line"
-        case reason = "reason"
-    }
-
     init(file: String? = nil, line: Int? = nil, _ reason: String) {
         (self.file, self.line, self.reason) = (file, line, reason)
     }

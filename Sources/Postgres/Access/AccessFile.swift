@@ -9,12 +9,6 @@ public struct AccessFile: Hashable, Codable, Sendable {
         let start: Int
         let file: String
         let line: Int
-
-        private enum CodingKeys: String, CodingKey {
-            case start = "start"
-            case file = "file"
-            case line = "line"
-        }
     }
 
     public private(set) var text = ""
@@ -23,8 +17,8 @@ public struct AccessFile: Hashable, Codable, Sendable {
     private var fileCount = 0
 
     private enum CodingKeys: String, CodingKey {
-        case text = "text"
-        case origins = "origins"
+        case text
+        case origins
     }
 
     /// As in Postgres.

@@ -6,11 +6,6 @@ public struct AccessProposal: Codable, Sendable {
     /// Nil keeps the cluster's maps.
     private let ident: AccessFile?
 
-    private enum CodingKeys: String, CodingKey {
-        case rules = "rules"
-        case ident = "ident"
-    }
-
     /// Reads a pg_hba.conf and a pg_ident.conf with the caller's rights.
     public init(rulesPath: String, identPath: String?) throws(AccessError) {
         rules = try AccessFile(path: rulesPath)
@@ -42,8 +37,8 @@ public struct AccessListing: Codable, Sendable {
     public var isRedacted: Bool
 
     private enum CodingKeys: String, CodingKey {
-        case rules = "rules"
-        case ident = "ident"
+        case rules
+        case ident
         case isDefault = "default"
         case isRedacted = "redacted"
     }

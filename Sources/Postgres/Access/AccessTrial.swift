@@ -9,12 +9,6 @@ public struct AccessTrial: Hashable, Codable, Sendable {
     /// What the rules would do that the operator may not expect.
     public var warnings: [AccessError] = []
 
-    private enum CodingKeys: String, CodingKey {
-        case objection = "objection"
-        case obstacle = "obstacle"
-        case warnings = "warnings"
-    }
-
     public init(obstacle: String? = nil) { self.obstacle = obstacle }
 }
 

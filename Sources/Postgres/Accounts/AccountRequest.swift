@@ -20,15 +20,6 @@ public struct AccountRequest: Hashable, Codable, Sendable {
     public var isSuperuser = false
     public var isForced = false
 
-    private enum CodingKeys: String, CodingKey {
-        case action = "action"
-        case name = "name"
-        case password = "password"
-        case owner = "owner"
-        case isSuperuser = "isSuperuser"
-        case isForced = "isForced"
-    }
-
     public init(_ action: Action, _ name: String = "") { (self.action, self.name) = (action, name) }
 }
 
@@ -42,15 +33,6 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
         var owner: String?
         var bytes: Int64?
         var size: String?
-
-        private enum CodingKeys: String, CodingKey {
-            case name = "name"
-            case related = "related"
-            case isSuperuser = "isSuperuser"
-            case owner = "owner"
-            case bytes = "bytes"
-            case size = "size"
-        }
     }
 
     /// A `PostgresError`.
@@ -59,12 +41,6 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
         var kind: String
         var doing: String
         var message: String
-
-        private enum CodingKeys: String, CodingKey {
-            case kind = "kind"
-            case doing = "doing"
-            case message = "message"
-        }
     }
 
     private static let kinds: [String: PostgresError.Kind] = [
@@ -78,13 +54,6 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
     /// The ID by which sessions know a role that can no longer log in.
     public internal(set) var roleID: String?
     var failure: Failure?
-
-    private enum CodingKeys: String, CodingKey {
-        case entries = "entries"
-        case password = "password"
-        case roleID = "roleID"
-        case failure = "failure"
-    }
 
     init() {}
 

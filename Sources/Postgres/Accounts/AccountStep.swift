@@ -11,13 +11,6 @@ public struct AccountStep: Hashable, Codable, Sendable {
     /// How many bytes of the outcome have arrived.
     public var offset = 0
 
-    private enum CodingKeys: String, CodingKey {
-        case request = "request"
-        case member = "member"
-        case ticket = "ticket"
-        case offset = "offset"
-    }
-
     public init(_ request: AccountRequest, member: String?) {
         (self.request, self.member) = (request, member)
     }
@@ -46,12 +39,6 @@ public struct AccountProgress: Hashable, Codable, Sendable {
     public var text: String
     /// The member that the next steps go to.
     public var member: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case state = "state"
-        case text = "text"
-        case member = "member"
-    }
 
     public init(_ state: State, _ text: String = "") { (self.state, self.text) = (state, text) }
 }

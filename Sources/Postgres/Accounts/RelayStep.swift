@@ -23,13 +23,6 @@ public struct RelayStep: Hashable, Codable, Sendable {
     /// The most bytes of one step, in either direction.
     public static let mostBytes = 32 << 10
 
-    private enum CodingKeys: String, CodingKey {
-        case relay = "relay"
-        case member = "member"
-        case ticket = "ticket"
-        case bytes = "bytes"
-    }
-
     public init(_ action: Action, member: String? = nil, ticket: String? = nil, bytes: String? = nil) {
         (relay, self.member, self.ticket, self.bytes) = (action, member, ticket, bytes)
     }

@@ -33,17 +33,17 @@ public struct BackupCatalog: Hashable, Sendable {
         public var isRestorable = false
 
         private enum CodingKeys: String, CodingKey {
-            case label = "label"
+            case label
             case kind = "type"
-            case began = "began"
-            case ended = "ended"
+            case began
+            case ended
             case start = "start_lsn"
             case stop = "stop_lsn"
-            case timeline = "timeline"
-            case bytes = "bytes"
+            case timeline
+            case bytes
             case storedBytes = "stored_bytes"
             case hasErrors = "has_errors"
-            case major = "major"
+            case major
             case isOnHistory = "on_history"
             case isRestorable = "restorable"
         }
@@ -52,11 +52,6 @@ public struct BackupCatalog: Hashable, Sendable {
     public struct Point: Hashable, Codable, Sendable {
         public var time: Int64
         public var lsn: LSN
-
-        private enum CodingKeys: String, CodingKey {
-            case time = "time"
-            case lsn = "lsn"
-        }
     }
 
     /// Unbroken WAL from the end of a backup on.
@@ -68,13 +63,6 @@ public struct BackupCatalog: Hashable, Sendable {
         public var timeline: Timeline
         /// Postgres' major version; nil from an agent of release 0.3.
         public var major: Int?
-
-        private enum CodingKeys: String, CodingKey {
-            case from = "from"
-            case to = "to"
-            case timeline = "timeline"
-            case major = "major"
-        }
 
         /// The value for `recovery_target_timeline`. A number would need the timeline's history file, which
         /// the archive lacks when the timeline is older than the repository.

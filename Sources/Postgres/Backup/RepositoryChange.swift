@@ -7,13 +7,6 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
     public var secrets: [BackupRepository.Option] = []
     public var certificateAuthority: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case location = "location"
-        case options = "options"
-        case secrets = "secrets"
-        case certificateAuthority = "certificateAuthority"
-    }
-
     public init() {}
 
     public var isEmpty: Bool { self == RepositoryChange() }

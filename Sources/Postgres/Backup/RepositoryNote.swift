@@ -13,7 +13,7 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
     public var foreignTimelines: [Timeline]
 
     private enum CodingKeys: String, CodingKey {
-        case access = "access"
+        case access
         case foreignTimelines = "foreign_timelines"
     }
 

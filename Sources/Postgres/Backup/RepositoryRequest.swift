@@ -11,16 +11,6 @@ public struct RepositoryRequest: Hashable, Codable, Sendable {
     public var retentionDays: Int?
     public var archiveTimeoutSeconds: Int64?
 
-    private enum CodingKeys: String, CodingKey {
-        case repository = "repository"
-        case fullSeconds = "fullSeconds"
-        case differentialSeconds = "differentialSeconds"
-        case verifySeconds = "verifySeconds"
-        case minuteOfDay = "minuteOfDay"
-        case retentionDays = "retentionDays"
-        case archiveTimeoutSeconds = "archiveTimeoutSeconds"
-    }
-
     public init() {}
 
     public var isEmpty: Bool { self == RepositoryRequest() }
@@ -52,14 +42,14 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
         public var schedule: BackupSchedule
 
         private enum CodingKeys: String, CodingKey {
-            case repository = "repository"
-            case stanza = "stanza"
-            case encrypted = "encrypted"
+            case repository
+            case stanza
+            case encrypted
             case endpoint = "s3_endpoint"
             case region = "s3_region"
             case uriStyle = "s3_uri_style"
             case hasOwnAuthority = "s3_own_ca"
-            case schedule = "schedule"
+            case schedule
         }
 
         init(_ policy: BackupPolicy) {
@@ -78,8 +68,8 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
     public var settings: Settings?
 
     private enum CodingKeys: String, CodingKey {
-        case verdict = "verdict"
-        case lines = "lines"
+        case verdict
+        case lines
         case settings = "backup"
     }
 

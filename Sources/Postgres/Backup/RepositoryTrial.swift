@@ -33,13 +33,6 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         /// See `RepositoryTrial.absent`.
         public var absent: [String] = []
 
-        private enum CodingKeys: String, CodingKey {
-            case failure = "failure"
-            case ownArchiver = "ownArchiver"
-            case needsRestart = "needsRestart"
-            case absent = "absent"
-        }
-
         public init(failure: String? = nil) { self.failure = failure }
     }
 
@@ -50,13 +43,6 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     private let stanza: String
     /// The directories that did not exist before `open`, parents first.
     public var absent: [String] = []
-
-    private enum CodingKeys: String, CodingKey {
-        case step = "step"
-        case policy = "policy"
-        case stanza = "stanza"
-        case absent = "absent"
-    }
 
     public init(_ policy: BackupPolicy) {
         self.policy = policy

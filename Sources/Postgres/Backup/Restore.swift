@@ -15,8 +15,8 @@ public struct RestoreProgress: Hashable, Codable, Sendable {
     public var totalBytes: UInt64
 
     private enum CodingKeys: String, CodingKey {
-        case phase = "phase"
-        case bytes = "bytes"
+        case phase
+        case bytes
         case totalBytes = "total_bytes"
     }
 }

@@ -10,12 +10,6 @@ public struct RestoreMark: Hashable, Codable, Sendable {
     /// Why the WAL with that commit is not in the archive.
     public var failure: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case lsn = "lsn"
-        case time = "time"
-        case failure = "failure"
-    }
-
     /// The longest wait for the archiver.
     public static let patience = Duration.seconds(40)
 

@@ -18,15 +18,15 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     private var programs: PostgresPrograms?
 
     private enum CodingKeys: String, CodingKey {
-        case location = "location"
-        case stanza = "stanza"
-        case mark = "mark"
+        case location
+        case stanza
+        case mark
         case whyNoMark = "why_no_mark"
         case systemIdentifier = "system_identifier"
-        case forks = "forks"
-        case timeline = "timeline"
-        case systems = "systems"
-        case programs = "programs"
+        case forks
+        case timeline
+        case systems
+        case programs
     }
 
     public init(_ repository: BackupRepository, of document: ClusterDocument?) {

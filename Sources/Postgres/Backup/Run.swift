@@ -26,15 +26,6 @@ public struct BackupProgress: Hashable, Codable, Sendable {
     public var backup: BackupCatalog.Backup?
     public var failure: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case stage = "stage"
-        case member = "member"
-        case percent = "percent"
-        case label = "label"
-        case backup = "backup"
-        case failure = "failure"
-    }
-
     public init(_ stage: Stage) { self.stage = stage }
 
     /// Takes a line that pgBackRest logs at the level `detail`.

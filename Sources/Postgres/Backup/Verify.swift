@@ -14,10 +14,10 @@ public struct VerifyNews: Hashable, Codable, Sendable {
     public var isLasting = false
 
     private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case progress = "progress"
-        case result = "result"
-        case refusal = "refusal"
+        case member
+        case progress
+        case result
+        case refusal
         case isLasting = "lasting"
     }
 

@@ -18,13 +18,6 @@ public struct MemberSetting: Hashable, Codable, Sendable {
     /// The value that Postgres runs with, where it waits for a restart or has refused this one.
     public var running: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case name = "name"
-        case value = "value"
-        case origin = "origin"
-        case running = "running"
-    }
-
     public init(name: String, value: String, origin: Origin, running: String? = nil) {
         self.name = name
         self.value = value

@@ -15,14 +15,6 @@ public struct SettingsTrial: Hashable, Codable, Sendable {
     /// Why no trial server could judge the settings.
     public var obstacle: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case objection = "objection"
-        case needRestart = "needRestart"
-        case overruled = "overruled"
-        case unknown = "unknown"
-        case obstacle = "obstacle"
-    }
-
     public init() {}
 }
 

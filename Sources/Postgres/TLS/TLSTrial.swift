@@ -8,11 +8,6 @@ public struct TLSTrial: Hashable, Codable, Sendable {
     /// The cluster's access rules have `hostssl` lines.
     var isNeededByRules: Bool
 
-    private enum CodingKeys: String, CodingKey {
-        case wanted = "wanted"
-        case isNeededByRules = "isNeededByRules"
-    }
-
     /// - Parameter rules: the cluster's, in the syntax of pg_hba.conf.
     public init(wanted: Bool? = nil, rules: String? = nil) {
         self.wanted = wanted

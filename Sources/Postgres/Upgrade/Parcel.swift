@@ -15,12 +15,6 @@ public struct ParcelPiece: Codable, Sendable {
     let name: String
     let offset: UInt64
 
-    private enum CodingKeys: String, CodingKey {
-        case upgrade = "upgrade"
-        case name = "name"
-        case offset = "offset"
-    }
-
     /// Reads the piece on the member that has packed it. This call waits for the disk.
     public func read(of instance: PostgresInstance) throws -> [UInt8] {
         let files = UpgradeFiles(instance: instance)

@@ -9,7 +9,7 @@ public struct UpgradeReport: Codable, Sendable {
     public var seconds: Double?
 
     private enum CodingKeys: String, CodingKey {
-        case findings = "findings"
+        case findings
         case seconds = "pg_upgrade_seconds"
     }
 

@@ -35,8 +35,8 @@ public struct ArchiveLag: Hashable, Codable, Sendable {
     public var rpoSeconds: Int64?
 
     private enum CodingKeys: String, CodingKey {
-        case segments = "segments"
-        case seconds = "seconds"
+        case segments
+        case seconds
         case rpoSeconds = "rpo_seconds"
     }
 
@@ -65,8 +65,8 @@ public struct ArchiveNews: Hashable, Codable, Sendable {
 
     private enum CodingKeys: String, CodingKey {
         case upTo = "complete_to"
-        case failure = "failure"
-        case lag = "lag"
+        case failure
+        case lag
     }
 
     public init(upTo: Position?, failure: String? = nil, lag: ArchiveLag? = nil) {

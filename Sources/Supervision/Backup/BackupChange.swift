@@ -7,26 +7,6 @@ public enum BackupChange: Hashable, Codable, Sendable {
     /// `repository` is the location that the result is about. A result about another one is refused.
     case found(BackupRecord, repository: String)
     case verified(BackupVerification, repository: String)
-
-    private enum CodingKeys: String, CodingKey {
-        case policy = "policy"
-        case found = "found"
-        case verified = "verified"
-    }
-
-    private enum PolicyCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum FoundCodingKeys: String, CodingKey {
-        case _0 = "_0"
-        case repository = "repository"
-    }
-
-    private enum VerifiedCodingKeys: String, CodingKey {
-        case _0 = "_0"
-        case repository = "repository"
-    }
 }
 
 extension Node {

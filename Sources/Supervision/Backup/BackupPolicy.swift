@@ -6,11 +6,6 @@ public struct BackupPolicy: Hashable, Codable, Sendable {
     public var repository: BackupRepository
     public var schedule: BackupSchedule
 
-    private enum CodingKeys: String, CodingKey {
-        case repository = "repository"
-        case schedule = "schedule"
-    }
-
     public init(repository: BackupRepository, schedule: BackupSchedule) {
         (self.repository, self.schedule) = (repository, schedule)
     }
@@ -23,11 +18,6 @@ public struct BackupRepository: Hashable, Codable, Sendable {
         public var name: String
         public var value: String
 
-        private enum CodingKeys: String, CodingKey {
-            case name = "name"
-            case value = "value"
-        }
-
         public init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
     }
 
@@ -39,14 +29,6 @@ public struct BackupRepository: Hashable, Codable, Sendable {
     public var secrets: [Option] = []
     /// The certificates (PEM) by which an S3 endpoint is verified; nil for the system's.
     public var certificateAuthority: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case location = "location"
-        case stanza = "stanza"
-        case options = "options"
-        case secrets = "secrets"
-        case certificateAuthority = "certificateAuthority"
-    }
 
     public init(location: String, stanza: String) { (self.location, self.stanza) = (location, stanza) }
 

@@ -5,11 +5,6 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         public var label: String
         public var ended: Int64
 
-        private enum CodingKeys: String, CodingKey {
-            case label = "label"
-            case ended = "ended"
-        }
-
         public init(label: String, ended: Int64) { (self.label, self.ended) = (label, ended) }
     }
 
@@ -30,12 +25,12 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public var foreignTimelines: [Timeline]?
 
     private enum CodingKeys: String, CodingKey {
-        case newest = "newest"
+        case newest
         case newestFull = "newest_full"
         case restorableFrom = "restorable_from"
-        case gap = "gap"
-        case failure = "failure"
-        case overdue = "overdue"
+        case gap
+        case failure
+        case overdue
         case foreignTimelines = "foreign_timelines"
     }
 
@@ -62,14 +57,6 @@ public struct BackupVerification: Hashable, Codable, Sendable {
     /// Nil when replay reached it.
     public var failure: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case ended = "ended"
-        case member = "member"
-        case backup = "backup"
-        case target = "target"
-        case failure = "failure"
-    }
-
     public init(ended: Int64, member: String, backup: String?, target: LSN?, failure: String?) {
         (self.ended, self.member, self.backup) = (ended, member, backup)
         (self.target, self.failure) = (target, failure)
@@ -85,8 +72,8 @@ public struct BackupStatus: Hashable, Codable, Sendable {
     public var verification: BackupVerification?
 
     private enum CodingKeys: String, CodingKey {
-        case repository = "repository"
-        case schedule = "schedule"
+        case repository
+        case schedule
         case record = "found"
         case verification = "verified"
     }

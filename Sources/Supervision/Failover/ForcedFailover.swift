@@ -7,11 +7,6 @@ public struct Consent: Hashable, Codable, Sendable {
     /// Seconds since 1970 by the clock of the agent that was asked.
     public var at: Int64
 
-    private enum CodingKeys: String, CodingKey {
-        case by = "by"
-        case at = "at"
-    }
-
     public init(by: String, at: Int64) {
         self.by = by
         self.at = at
@@ -41,11 +36,11 @@ public struct Override: Hashable, Codable, Sendable {
     public var isPending = true
 
     enum CodingKeys: String, CodingKey {
-        case kind = "kind"
-        case target = "target"
-        case by = "by"
-        case term = "term"
-        case loss = "loss"
+        case kind
+        case target
+        case by
+        case term
+        case loss
         case at = "at_seconds"
         case isPending = "pending"
     }

@@ -8,12 +8,6 @@ public struct Pause: Hashable, Codable, Sendable {
     public var milliseconds: Int64?
     /// The end for display, in seconds since 1970 by the clock of the agent that was asked.
     public var until: Int64?
-
-    private enum CodingKeys: String, CodingKey {
-        case since = "since"
-        case milliseconds = "milliseconds"
-        case until = "until"
-    }
 }
 
 extension Rule {

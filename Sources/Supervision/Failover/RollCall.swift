@@ -6,11 +6,6 @@ public struct RollCallWord: Hashable, Codable, Sendable {
     public var caller: BootNonce
     /// In an answer: the newest entry of the member that answers. Nil in the question.
     public var accepted: Version?
-
-    private enum CodingKeys: String, CodingKey {
-        case caller = "caller"
-        case accepted = "accepted"
-    }
 }
 
 /// The members that have told this agent that nothing has run on their machines since their boot.

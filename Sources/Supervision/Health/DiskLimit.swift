@@ -9,11 +9,6 @@ public struct FullDisk: Hashable, Codable, Sendable, CustomStringConvertible {
     /// How full it was then.
     public var percent: Int
 
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case percent = "percent"
-    }
-
     public var description: String { "a disk of \(member) became \(percent)% full" }
 }
 

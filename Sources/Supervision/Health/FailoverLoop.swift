@@ -15,12 +15,6 @@ public struct PrimaryFault: Hashable, Codable, Sendable {
     var timeline: Timeline
     /// How many primaries in a row had the fault, this one included.
     var count: Int
-
-    private enum CodingKeys: String, CodingKey {
-        case kind = "kind"
-        case timeline = "timeline"
-        case count = "count"
-    }
 }
 
 /// Ends failovers that cure nothing: the third primary in a row with the same fault keeps the role

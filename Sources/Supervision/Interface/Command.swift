@@ -40,95 +40,6 @@ public enum Command: Hashable, Codable, Sendable {
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
     case stop
-
-    private enum CodingKeys: String, CodingKey {
-        case switchover = "switchover"
-        case callOff = "callOff"
-        case forceFailover = "forceFailover"
-        case forceQuorum = "forceQuorum"
-        case removeMember = "removeMember"
-        case promoteVoter = "promoteVoter"
-        case demoteVoter = "demoteVoter"
-        case reinitialize = "reinitialize"
-        case restartPostgres = "restartPostgres"
-        case pause = "pause"
-        case resume = "resume"
-        case configure = "configure"
-        case secure = "secure"
-        case backup = "backup"
-        case schedule = "schedule"
-        case release = "release"
-        case upgrade = "upgrade"
-        case signalSwitchover = "signalSwitchover"
-        case stop = "stop"
-    }
-
-    private enum SwitchoverCodingKeys: String, CodingKey {
-        case target = "target"
-        case region = "region"
-        case dryRun = "dryRun"
-        case reason = "reason"
-    }
-
-    private enum ForceFailoverCodingKeys: String, CodingKey {
-        case target = "target"
-        case _1 = "_1"
-    }
-
-    private enum ForceQuorumCodingKeys: String, CodingKey {
-        case region = "region"
-        case missing = "missing"
-        case _2 = "_2"
-    }
-
-    private enum RemoveMemberCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum PromoteVoterCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum DemoteVoterCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum ReinitializeCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum RestartPostgresCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum PauseCodingKeys: String, CodingKey {
-        case milliseconds = "milliseconds"
-        case until = "until"
-    }
-
-    private enum SecureCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum BackupCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum ScheduleCodingKeys: String, CodingKey {
-        case change = "change"
-    }
-
-    private enum ReleaseCodingKeys: String, CodingKey {
-        case dryRun = "dryRun"
-    }
-
-    private enum UpgradeCodingKeys: String, CodingKey {
-        case request = "request"
-    }
-
-    private enum ConfigureCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
 }
 
 extension Command {
@@ -169,15 +80,6 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     public var without: [MemberID]?
     /// The version of the document that holds the request. A status of an older version does not reflect it.
     public var document: Version?
-
-    private enum CodingKeys: String, CodingKey {
-        case verdict = "verdict"
-        case reason = "reason"
-        case lines = "lines"
-        case target = "target"
-        case without = "without"
-        case document = "document"
-    }
 
     public init(verdict: Verdict, reason: String? = nil, lines: [String] = [], target: MemberID? = nil) {
         self.verdict = verdict

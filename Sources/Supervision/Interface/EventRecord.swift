@@ -42,11 +42,6 @@ public struct EventRecord: Hashable, Codable, Sendable {
         public var name: String
         public var milliseconds: Double
 
-        private enum CodingKeys: String, CodingKey {
-            case name = "name"
-            case milliseconds = "milliseconds"
-        }
-
         public init(name: String, milliseconds: Double) {
             self.name = name
             self.milliseconds = milliseconds

@@ -29,11 +29,11 @@ public struct Finding: Hashable, Codable, Sendable {
     public var needsHands: Bool { severity >= .warning && isAdvice != true }
 
     private enum CodingKeys: String, CodingKey {
-        case node = "node"
-        case subject = "subject"
-        case severity = "severity"
-        case text = "text"
-        case remedy = "remedy"
+        case node
+        case subject
+        case severity
+        case text
+        case remedy
         case isAdvice = "advice"
     }
 

@@ -79,12 +79,6 @@ public struct PeerAddress: Hashable, Comparable, Codable, Sendable {
     public var host: String
     public var port: Int
 
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case host = "host"
-        case port = "port"
-    }
-
     public init(member: MemberID?, host: String, port: Int) {
         self.member = member
         self.host = host

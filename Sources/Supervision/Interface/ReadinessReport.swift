@@ -23,14 +23,6 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
     /// Each heartbeat carries the faults, so Postgres' messages are cut to this length.
     static let longestReason = 400
 
-    private enum CodingKeys: String, CodingKey {
-        case check = "check"
-        case reason = "reason"
-        case remedy = "remedy"
-        case barsClients = "barsClients"
-        case restartMends = "restartMends"
-    }
-
     public init(
         _ check: ReadinessCheck, _ reason: String, remedy: String, barsClients: Bool = false,
         restartMends: Bool = false
@@ -47,11 +39,6 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
 public struct FailedSource: Hashable, Codable, Sendable {
     public var member: MemberID
     public var error: String
-
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case error = "error"
-    }
 
     public init(_ member: MemberID, error: String) {
         (self.member, self.error) = (member, String(error.prefix(ReadinessFault.longestReason)))

@@ -10,13 +10,6 @@ public struct RemovedMember: Hashable, Codable, Sendable {
     /// record to reach and tell the member, and admits it again when it asks.
     public var leftBehind: Member?
 
-    private enum CodingKeys: String, CodingKey {
-        case id = "id"
-        case instance = "instance"
-        case incarnation = "incarnation"
-        case leftBehind = "leftBehind"
-    }
-
     /// The oldest entries are forgotten beyond this. A forgotten member that returns counts as a new node
     /// with data of the cluster, and becomes a learner whose data must be validated.
     static let limit = 64

@@ -8,12 +8,6 @@ struct RevokedKey: Hashable, Codable, Sendable {
     var instance: Instance
     var fingerprint: String
 
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case instance = "instance"
-        case fingerprint = "fingerprint"
-    }
-
     /// The oldest are forgotten beyond this.
     static let limit = 128
 }

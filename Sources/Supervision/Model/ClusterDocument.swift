@@ -55,43 +55,43 @@ public struct ClusterDocument: RegisterDocument {
         var upgrade: MajorUpgrade?
 
         private enum CodingKeys: String, CodingKey {
-            case clusterID = "clusterID"
-            case clusterName = "clusterName"
-            case generation = "generation"
-            case systemIdentifier = "systemIdentifier"
-            case founding = "founding"
-            case members = "members"
-            case removed = "removed"
-            case voters = "voters"
-            case primaryRegion = "primaryRegion"
-            case leaseMilliseconds = "leaseMilliseconds"
-            case durability = "durability"
-            case maximumLagOnFailover = "maximumLagOnFailover"
-            case primary = "primary"
-            case lineages = "lineages"
-            case maximumTimeline = "maximumTimeline"
-            case switchover = "switchover"
-            case loan = "loan"
-            case pause = "pause"
-            case credentials = "credentials"
-            case overrides = "overrides"
-            case relays = "relays"
-            case postgresSettings = "postgresSettings"
-            case wantedLeaseMilliseconds = "wantedLeaseMilliseconds"
-            case revokedKeys = "revokedKeys"
-            case security = "security"
-            case accessPassage = "accessPassage"
-            case unaliased = "unaliased"
-            case backup = "backup"
-            case backupRecord = "backupRecord"
-            case backupVerification = "backupVerification"
-            case cascades = "cascades"
-            case scheduled = "scheduled"
-            case isReleased = "isReleased"
-            case isTuned = "isTuned"
-            case diskReadOnlyAt = "diskReadOnlyAt"
-            case fullDisk = "fullDisk"
-            case upgrade = "upgrade"
+            case clusterID
+            case clusterName
+            case generation
+            case systemIdentifier
+            case founding
+            case members
+            case removed
+            case voters
+            case primaryRegion
+            case leaseMilliseconds
+            case durability
+            case maximumLagOnFailover
+            case primary
+            case lineages
+            case maximumTimeline
+            case switchover
+            case loan
+            case pause
+            case credentials
+            case overrides
+            case relays
+            case postgresSettings
+            case wantedLeaseMilliseconds
+            case revokedKeys
+            case security
+            case accessPassage
+            case unaliased
+            case backup
+            case backupRecord
+            case backupVerification
+            case cascades
+            case scheduled
+            case isReleased
+            case isTuned
+            case diskReadOnlyAt
+            case fullDisk
+            case upgrade
         }
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
@@ -313,11 +313,6 @@ public struct BootstrapAttempt: Hashable, Codable, Sendable {
     public var attempt: Term
     public var member: MemberID
 
-    private enum CodingKeys: String, CodingKey {
-        case attempt = "attempt"
-        case member = "member"
-    }
-
     public init(attempt: Term, member: MemberID) {
         self.attempt = attempt
         self.member = member
@@ -331,12 +326,6 @@ public struct PrimaryRecord: Hashable, Codable, Sendable {
     public var epoch: Term
     /// The timeline of this primary's lineage.
     public var timeline: Timeline
-
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case epoch = "epoch"
-        case timeline = "timeline"
-    }
 
     public init(member: MemberID, epoch: Term, timeline: Timeline) {
         self.member = member
@@ -354,13 +343,6 @@ public struct SwitchoverIntent: Hashable, Codable, Sendable {
     /// What asked for the switchover, such as `command`, `signal` or `stop`.
     public var reason: String
 
-    private enum CodingKeys: String, CodingKey {
-        case target = "target"
-        case from = "from"
-        case term = "term"
-        case reason = "reason"
-    }
-
     public init(target: MemberID, from: MemberID, term: Term, reason: String) {
         self.target = target
         self.from = from
@@ -376,12 +358,6 @@ public struct VoteLoan: Hashable, Codable, Sendable {
     public var before: [MemberID]
     /// The former primary region, when the leadership moves to another region (protocol: Region move).
     public var region: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case target = "target"
-        case before = "before"
-        case region = "region"
-    }
 
     public init(target: MemberID, before: [MemberID], region: String? = nil) {
         self.target = target

@@ -7,14 +7,6 @@ public struct Credentials: Hashable, Codable, Sendable {
     public var replicationRole: String
     public var replicationPassword: String
 
-    private enum CodingKeys: String, CodingKey {
-        case operatorRole = "operatorRole"
-        case operatorPassword = "operatorPassword"
-        case adminRole = "adminRole"
-        case replicationRole = "replicationRole"
-        case replicationPassword = "replicationPassword"
-    }
-
     public init(
         operatorRole: String, operatorPassword: String, adminRole: String, replicationRole: String,
         replicationPassword: String

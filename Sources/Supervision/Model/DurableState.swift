@@ -29,26 +29,6 @@ public enum Intent: Hashable, Codable, Sendable {
     case promoting(epoch: Term, timeline: Timeline)
     /// Clients are let in.
     case primary(epoch: Term)
-
-    private enum CodingKeys: String, CodingKey {
-        case standby = "standby"
-        case founding = "founding"
-        case promoting = "promoting"
-        case primary = "primary"
-    }
-
-    private enum FoundingCodingKeys: String, CodingKey {
-        case attempt = "attempt"
-    }
-
-    private enum PromotingCodingKeys: String, CodingKey {
-        case epoch = "epoch"
-        case timeline = "timeline"
-    }
-
-    private enum PrimaryCodingKeys: String, CodingKey {
-        case epoch = "epoch"
-    }
 }
 
 /// The member's durable record about its own data.
@@ -67,17 +47,6 @@ public struct DataRecord: Hashable, Codable, Sendable {
     public var lostBranches: [Lineage]?
     /// The system identifier of the data that a major upgrade last began to put in place here.
     public var system: UInt64?
-
-    private enum CodingKeys: String, CodingKey {
-        case state = "state"
-        case frozenTerm = "frozenTerm"
-        case intent = "intent"
-        case divergence = "divergence"
-        case copiesBegun = "copiesBegun"
-        case isStray = "isStray"
-        case lostBranches = "lostBranches"
-        case system = "system"
-    }
 
     public init() {}
 }
@@ -98,18 +67,6 @@ public struct DurableState: Hashable, Codable, Sendable {
     /// Set after the node discarded its state: the cluster that it belongs to. Such a node never bootstraps.
     public var origin: Belonging?
 
-    private enum CodingKeys: String, CodingKey {
-        case formatVersion = "formatVersion"
-        case instance = "instance"
-        case member = "member"
-        case hard = "hard"
-        case data = "data"
-        case grant = "grant"
-        case sequence = "sequence"
-        case witnesses = "witnesses"
-        case origin = "origin"
-    }
-
     public init(instance: Instance, member: MemberID) {
         self.instance = instance
         self.member = member
@@ -120,11 +77,6 @@ public struct DurableState: Hashable, Codable, Sendable {
 public struct Belonging: Hashable, Codable, Sendable {
     public var cluster: String
     public var peers: [PeerAddress]
-
-    private enum CodingKeys: String, CodingKey {
-        case cluster = "cluster"
-        case peers = "peers"
-    }
 
     public init(cluster: String, peers: [PeerAddress]) {
         self.cluster = cluster
@@ -137,11 +89,6 @@ public struct Belonging: Hashable, Codable, Sendable {
 public struct BootstrapProposal: Hashable, Codable, Sendable {
     public var document: ClusterDocument
     public var proposer: MemberID
-
-    private enum CodingKeys: String, CodingKey {
-        case document = "document"
-        case proposer = "proposer"
-    }
 
     public init(document: ClusterDocument, proposer: MemberID) {
         self.document = document

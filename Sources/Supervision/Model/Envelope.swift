@@ -25,79 +25,6 @@ public struct Envelope: Hashable, Codable, Sendable {
         /// Tells a boot of an agent that its state is older than one it once had (protocol: Rolled back).
         case rolledBack(RollbackVerdict)
         case reply(id: UInt64, String)
-
-        private enum CodingKeys: String, CodingKey {
-            case consensus = "consensus"
-            case freeze = "freeze"
-            case frozen = "frozen"
-            case join = "join"
-            case joinAnswer = "joinAnswer"
-            case founder = "founder"
-            case foundingProposal = "foundingProposal"
-            case foundingGrant = "foundingGrant"
-            case news = "news"
-            case command = "command"
-            case commandAnswer = "commandAnswer"
-            case question = "question"
-            case rolledBack = "rolledBack"
-            case reply = "reply"
-        }
-
-        private enum ConsensusCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum FreezeCodingKeys: String, CodingKey {
-            case term = "term"
-        }
-
-        private enum FrozenCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum JoinCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum JoinAnswerCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum FounderCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum FoundingProposalCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum FoundingGrantCodingKeys: String, CodingKey {
-            case cluster = "cluster"
-        }
-
-        private enum CommandCodingKeys: String, CodingKey {
-            case id = "id"
-            case _1 = "_1"
-        }
-
-        private enum CommandAnswerCodingKeys: String, CodingKey {
-            case id = "id"
-            case _1 = "_1"
-        }
-
-        private enum QuestionCodingKeys: String, CodingKey {
-            case id = "id"
-            case _1 = "_1"
-        }
-
-        private enum RolledBackCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum ReplyCodingKeys: String, CodingKey {
-            case id = "id"
-            case _1 = "_1"
-        }
     }
 
     /// Nil before the sender belongs to a cluster.
@@ -112,16 +39,6 @@ public struct Envelope: Hashable, Codable, Sendable {
     /// How far the sender's state file has got. The caller that sends the envelope fills this in.
     public var life: StateSequence?
     public var rollCall: RollCallWord?
-
-    private enum CodingKeys: String, CodingKey {
-        case cluster = "cluster"
-        case body = "body"
-        case beacon = "beacon"
-        case report = "report"
-        case roster = "roster"
-        case life = "life"
-        case rollCall = "rollCall"
-    }
 
     public init(cluster: String?, body: Body) {
         self.cluster = cluster
@@ -164,25 +81,6 @@ public struct Beacon: Hashable, Codable, Sendable {
     /// Orders the sender's beacons. Equal beacons of one instant share a number.
     public var sequence: UInt64
 
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case primary = "primary"
-        case position = "position"
-        case opened = "opened"
-        case drainMilliseconds = "drainMilliseconds"
-        case writable = "writable"
-        case checkpointTimeline = "checkpointTimeline"
-        case isConfigured = "isConfigured"
-        case copiers = "copiers"
-        case slots = "slots"
-        case slotLoader = "slotLoader"
-        case restarter = "restarter"
-        case archive = "archive"
-        case final = "final"
-        case system = "system"
-        case sequence = "sequence"
-    }
-
     /// Standbys may stream from the primary and clone it.
     var isSource: Bool { isConfigured ?? opened }
 
@@ -203,13 +101,6 @@ public struct RosterLine: Hashable, Codable, Sendable {
     /// The highest state sequence seen of the member, so that any member can detect its rollback.
     public var witnessed: SeenSequence?
 
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case report = "report"
-        case ageMilliseconds = "ageMilliseconds"
-        case witnessed = "witnessed"
-    }
-
     public init(member: MemberID, report: MemberReport, ageMilliseconds: Int64) {
         self.member = member
         self.report = report
@@ -228,25 +119,6 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
         /// Postgres is down and does not start: it receives nothing more, and the end of its WAL is unknown.
         /// The member counts as frozen, but never as a holder of the data.
         case refused(String)
-
-        private enum CodingKeys: String, CodingKey {
-            case frozen = "frozen"
-            case pending = "pending"
-            case noData = "noData"
-            case refused = "refused"
-        }
-
-        private enum FrozenCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum PendingCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
-
-        private enum RefusedCodingKeys: String, CodingKey {
-            case _0 = "_0"
-        }
     }
 
     public var term: Term
@@ -261,17 +133,6 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     public var begunRecordEnd: LSN?
     /// See `Beacon.system`.
     public var system: UInt64?
-
-    private enum CodingKeys: String, CodingKey {
-        case term = "term"
-        case verdict = "verdict"
-        case dataState = "dataState"
-        case unpromotable = "unpromotable"
-        case isLastPrimary = "isLastPrimary"
-        case lastPrimary = "lastPrimary"
-        case begunRecordEnd = "begunRecordEnd"
-        case system = "system"
-    }
 
     public init(
         term: Term, verdict: Verdict, dataState: DataState, unpromotable: String?, isLastPrimary: Bool,
@@ -295,13 +156,6 @@ public struct JoinRequest: Hashable, Codable, Sendable {
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
 
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case systemIdentifier = "systemIdentifier"
-        case postgresMajor = "postgresMajor"
-        case knowsSecurity = "knowsSecurity"
-    }
-
     public init(member: Member, systemIdentifier: UInt64?) {
         self.member = member
         self.systemIdentifier = systemIdentifier
@@ -314,12 +168,6 @@ public struct JoinAnswer: Hashable, Codable, Sendable {
     /// The leader's address, for a node that asked another member.
     public var leaderAddress: String?
     public var leaderPeerPort: Int?
-
-    private enum CodingKeys: String, CodingKey {
-        case refusal = "refusal"
-        case leaderAddress = "leaderAddress"
-        case leaderPeerPort = "leaderPeerPort"
-    }
 
     public init(refusal: String?, leaderAddress: String?, leaderPeerPort: Int?) {
         self.refusal = refusal
@@ -335,13 +183,6 @@ public struct FounderHello: Hashable, Codable, Sendable {
     public var isBlank: Bool
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
-
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case expected = "expected"
-        case isBlank = "isBlank"
-        case knowsSecurity = "knowsSecurity"
-    }
 
     public init(member: Member, expected: Int, isBlank: Bool) {
         self.member = member

@@ -19,11 +19,6 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     /// The end of the diverged WAL.
     public var end: Position
 
-    private enum CodingKeys: String, CodingKey {
-        case fork = "fork"
-        case end = "end"
-    }
-
     public init(fork: Position, end: Position) {
         self.fork = fork
         self.end = end

@@ -39,23 +39,6 @@ public struct Member: Hashable, Codable, Sendable {
     /// drops the field, and the member reports it again to the next leader.
     public var keyFingerprint: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case id = "id"
-        case instance = "instance"
-        case incarnation = "incarnation"
-        case address = "address"
-        case postgresPort = "postgresPort"
-        case peerPort = "peerPort"
-        case region = "region"
-        case kind = "kind"
-        case tags = "tags"
-        case joined = "joined"
-        case ballot = "ballot"
-        case isLeaving = "isLeaving"
-        case copiesAsked = "copiesAsked"
-        case keyFingerprint = "keyFingerprint"
-    }
-
     public init(
         id: MemberID, instance: Instance, incarnation: Int = 1, address: String, postgresPort: Int = 5433,
         peerPort: Int = 5501, region: String, kind: Kind = .data, tags: [String] = [], joined: Int64 = 0

@@ -68,47 +68,6 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// The standby wants a turn to restart its Postgres, which would make it ready.
     public var asksToRestart: Bool?
 
-    private enum CodingKeys: String, CodingKey {
-        case dataState = "dataState"
-        case state = "state"
-        case role = "role"
-        case position = "position"
-        case replayed = "replayed"
-        case streaming = "streaming"
-        case frozenTerm = "frozenTerm"
-        case systemIdentifier = "systemIdentifier"
-        case version = "version"
-        case agentVersion = "agentVersion"
-        case serving = "serving"
-        case failingChecks = "failingChecks"
-        case lagSeconds = "lagSeconds"
-        case unfit = "unfit"
-        case unfitForQuorum = "unfitForQuorum"
-        case reason = "reason"
-        case rule = "rule"
-        case copying = "copying"
-        case asksToCopy = "asksToCopy"
-        case pendingRestart = "pendingRestart"
-        case walFreeBytes = "walFreeBytes"
-        case diskPercent = "diskPercent"
-        case holdsReplacedData = "holdsReplacedData"
-        case unprotectedSlots = "unprotectedSlots"
-        case heardSlots = "heardSlots"
-        case asksToLoadSlots = "asksToLoadSlots"
-        case isReplayHeld = "isReplayHeld"
-        case wantedRegion = "wantedRegion"
-        case primaryFault = "primaryFault"
-        case securityRevision = "securityRevision"
-        case showsOwnCertificate = "showsOwnCertificate"
-        case archivedUpTo = "archivedUpTo"
-        case upgrade = "upgrade"
-        case isProven = "isProven"
-        case notReady = "notReady"
-        case failedSources = "failedSources"
-        case reachesNoSource = "reachesNoSource"
-        case asksToRestart = "asksToRestart"
-    }
-
     /// Drops the positions unless they belong to this system identifier. Nil keeps them.
     mutating func keepPositions(of system: UInt64?) {
         guard let system, system != systemIdentifier else { return }

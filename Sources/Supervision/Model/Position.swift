@@ -51,11 +51,6 @@ public struct Position: Hashable, Codable, Sendable, CustomStringConvertible {
     public var timeline: Timeline
     public var lsn: LSN
 
-    private enum CodingKeys: String, CodingKey {
-        case timeline = "timeline"
-        case lsn = "lsn"
-    }
-
     public init(timeline: Timeline, lsn: LSN) {
         self.timeline = timeline
         self.lsn = lsn
@@ -86,16 +81,6 @@ public struct Lineage: Hashable, Codable, Sendable {
     /// The member's LSN when the timeline was reserved. The history reaches at least this far.
     public var startLSN: LSN?
     public var status: Status
-
-    private enum CodingKeys: String, CodingKey {
-        case epoch = "epoch"
-        case timeline = "timeline"
-        case parent = "parent"
-        case switchLSN = "switchLSN"
-        case member = "member"
-        case startLSN = "startLSN"
-        case status = "status"
-    }
 
     /// The member's position when the timeline was reserved.
     var start: Position? {

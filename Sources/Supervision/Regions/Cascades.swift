@@ -6,12 +6,6 @@ struct Cascade: Hashable, Codable, Sendable {
     var source: MemberID
     /// A promotion voids the cascade, also under a leader of an older version that does not know it.
     var timeline: Timeline
-
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case source = "source"
-        case timeline = "timeline"
-    }
 }
 
 extension Rule {

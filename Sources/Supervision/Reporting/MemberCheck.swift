@@ -16,12 +16,12 @@ public struct MemberCheck: Hashable, Codable, Sendable {
     public static let readiness = "readiness"
 
     private enum CodingKeys: String, CodingKey {
-        case node = "node"
-        case group = "group"
-        case name = "name"
+        case node
+        case group
+        case name
         case isPassing = "passing"
-        case text = "text"
-        case remedy = "remedy"
+        case text
+        case remedy
         case ageMilliseconds = "age_ms"
     }
 

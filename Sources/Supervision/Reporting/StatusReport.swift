@@ -164,7 +164,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case blockages = "blocked_by"
         case readOnly = "read_only"
         case diskReadOnlyAt = "disk_read_only_at"
-        case upgrade = "upgrade"
+        case upgrade
     }
 
     public init(cluster: String, node: String) {

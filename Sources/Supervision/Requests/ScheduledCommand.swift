@@ -17,13 +17,6 @@ public struct ScheduledCommand: Hashable, Codable, Sendable {
     /// The region that a switchover moves the primary to.
     public var region: String?
 
-    private enum CodingKeys: String, CodingKey {
-        case kind = "kind"
-        case at = "at"
-        case member = "member"
-        case region = "region"
-    }
-
     public init(_ kind: Kind, at: Int64, member: MemberID?, region: String? = nil) {
         (self.kind, self.at, self.member, self.region) = (kind, at, member, region)
     }
@@ -50,25 +43,6 @@ public enum ScheduleChange: Hashable, Codable, Sendable {
     /// Takes a command that is due out of the document. Only one agent's request is accepted, so the command
     /// runs once at most.
     case take(command: ScheduledCommand)
-
-    private enum CodingKeys: String, CodingKey {
-        case add = "add"
-        case abort = "abort"
-        case take = "take"
-    }
-
-    private enum AddCodingKeys: String, CodingKey {
-        case command = "command"
-    }
-
-    private enum AbortCodingKeys: String, CodingKey {
-        case kind = "kind"
-        case member = "member"
-    }
-
-    private enum TakeCodingKeys: String, CodingKey {
-        case command = "command"
-    }
 }
 
 extension Node {

@@ -10,11 +10,6 @@ struct AccessPassage: Hashable, Codable, Sendable {
     var revision: Int
     /// Rules that depend on addresses, and wait for the proxies.
     var next: AccessPolicy?
-
-    private enum CodingKeys: String, CodingKey {
-        case revision = "revision"
-        case next = "next"
-    }
 }
 
 extension AccessPolicy {

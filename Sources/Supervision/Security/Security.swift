@@ -32,23 +32,6 @@ public struct Security: Hashable, Codable, Sendable {
     /// `attach` closes an application's database to other roles. Set only when a cluster is bootstrapped.
     public var isolatesApplications = false
 
-    private enum CodingKeys: String, CodingKey {
-        case revision = "revision"
-        case keys = "keys"
-        case secret = "secret"
-        case rotatedAt = "rotatedAt"
-        case behind = "behind"
-        case access = "access"
-        case tls = "tls"
-        case wantsTLS = "wantsTLS"
-        case isTLSByDefault = "isTLSByDefault"
-        case tlsNames = "tlsNames"
-        case ownCertificates = "ownCertificates"
-        case operatorPasswordRevision = "operatorPasswordRevision"
-        case formerReplicationPasswords = "formerReplicationPasswords"
-        case isolatesApplications = "isolatesApplications"
-    }
-
     /// The values with which a cluster behaves as one of release 0.2.
     public init(key: String) { keys = ClusterKeys(current: key) }
 
@@ -74,12 +57,6 @@ public struct ClusterKeys: Hashable, Codable, Sendable {
 
     static let formerLimit = 4
 
-    private enum CodingKeys: String, CodingKey {
-        case current = "current"
-        case former = "former"
-        case isFormerValid = "isFormerValid"
-    }
-
     public init(current: String) { self.current = current }
 }
 
@@ -93,12 +70,6 @@ public struct RotatedSecret: Hashable, Codable, Sendable {
     public var retired: [String]
 
     static let retiredLimit = 64
-
-    private enum CodingKeys: String, CodingKey {
-        case current = "current"
-        case former = "former"
-        case retired = "retired"
-    }
 
     public init(current: String, former: String?, retired: [String]) {
         (self.current, self.former, self.retired) = (current, former, retired)
@@ -114,12 +85,6 @@ public struct AccessPolicy: Hashable, Codable, Sendable {
 
     /// For both texts together. Every new document carries them.
     public static let mostBytes = 32 << 10
-
-    private enum CodingKeys: String, CodingKey {
-        case rules = "rules"
-        case ident = "ident"
-        case dependsOnAddress = "dependsOnAddress"
-    }
 
     public init(rules: String, ident: String, dependsOnAddress: Bool) {
         (self.rules, self.ident, self.dependsOnAddress) = (rules, ident, dependsOnAddress)

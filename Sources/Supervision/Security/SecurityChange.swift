@@ -9,30 +9,6 @@ public enum SecurityChange: Hashable, Codable, Sendable {
     /// A new key, and a new secret where the cluster has one. In it `retired` names only `former`.
     case keys(key: String, secret: RotatedSecret?)
 
-    private enum CodingKeys: String, CodingKey {
-        case access = "access"
-        case operatorPassword = "operatorPassword"
-        case replicationPassword = "replicationPassword"
-        case keys = "keys"
-    }
-
-    private enum AccessCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum OperatorPasswordCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum ReplicationPasswordCodingKeys: String, CodingKey {
-        case _0 = "_0"
-    }
-
-    private enum KeysCodingKeys: String, CodingKey {
-        case key = "key"
-        case secret = "secret"
-    }
-
     /// What an event says of the change. It holds no value, because everybody can read events.
     fileprivate var summary: String {
         switch self {

@@ -13,11 +13,11 @@ public struct SecurityStatus: Hashable, Codable, Sendable {
     public var isPasswordSpreading: Bool
 
     private enum CodingKeys: String, CodingKey {
-        case revision = "revision"
-        case tls = "tls"
+        case revision
+        case tls
         case isTLSChanging = "tls_changing"
         case hasAccessRules = "access_rules"
-        case pending = "pending"
+        case pending
         case withFormerSecret = "former_secret"
         case isPasswordSpreading = "password_spreading"
     }

@@ -5,11 +5,6 @@ public struct PostgresSetting: Hashable, Codable, Sendable {
     public var name: String
     public var value: String
 
-    private enum CodingKeys: String, CodingKey {
-        case name = "name"
-        case value = "value"
-    }
-
     public init(_ name: String, _ value: String) {
         self.name = name
         self.value = value
@@ -30,18 +25,6 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     public var set: [PostgresSetting] = []
     /// Postgres settings that go back to the values in each member's own files.
     public var reset: [String] = []
-
-    private enum CodingKeys: String, CodingKey {
-        case leaseMilliseconds = "leaseMilliseconds"
-        case mode = "mode"
-        case maximumLagOnFailover = "maximumLagOnFailover"
-        case tls = "tls"
-        case tlsNames = "tlsNames"
-        case tuning = "tuning"
-        case diskReadOnlyAt = "diskReadOnlyAt"
-        case set = "set"
-        case reset = "reset"
-    }
 
     public init() {}
 

@@ -44,19 +44,6 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
     /// On a standby: only Postgres's slot synchronization can advance or drop it.
     public var isSynced: Bool?
 
-    private enum CodingKeys: String, CodingKey {
-        case name = "name"
-        case database = "database"
-        case plugin = "plugin"
-        case confirmed = "confirmed"
-        case catalogXmin = "catalogXmin"
-        case isLost = "isLost"
-        case copy = "copy"
-        case isTwoPhase = "isTwoPhase"
-        case isFailover = "isFailover"
-        case isSynced = "isSynced"
-    }
-
     public init(
         name: String, database: String, plugin: String, confirmed: LSN, catalogXmin: TransactionID,
         isLost: Bool = false, copy: SlotCopy? = nil
@@ -76,10 +63,6 @@ public struct SlotCopy: Hashable, Codable, Sendable {
     /// The primary's era in which vacuum cannot have removed catalog rows that the slot copy needs; nil until
     /// that is certain.
     public var provenIn: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case provenIn = "provenIn"
-    }
 
     public init(provenIn: String?) { self.provenIn = provenIn }
 }
@@ -103,17 +86,6 @@ public struct SlotReport: Hashable, Codable, Sendable {
     /// In a beacon: the names of the slots past `SlotList.limit`.
     public var uncarried: [String]?
 
-    private enum CodingKeys: String, CodingKey {
-        case era = "era"
-        case held = "held"
-        case logical = "logical"
-        case oldestLog = "oldestLog"
-        case syncsSlots = "syncsSlots"
-        case revision = "revision"
-        case failover = "failover"
-        case uncarried = "uncarried"
-    }
-
     public init(era: String?, held: [HeldCatalog] = [], logical: [LogicalSlot] = []) {
         self.era = era
         self.held = held
@@ -124,11 +96,6 @@ public struct SlotReport: Hashable, Codable, Sendable {
 public struct HeldCatalog: Hashable, Codable, Sendable {
     public var slot: String
     public var xmin: TransactionID
-
-    private enum CodingKeys: String, CodingKey {
-        case slot = "slot"
-        case xmin = "xmin"
-    }
 
     public init(slot: String, xmin: TransactionID) {
         self.slot = slot

@@ -10,11 +10,6 @@ public struct StateSequence: Hashable, Codable, Sendable {
     /// The sequence of the newest state that is on disk.
     public var reached: UInt64
 
-    private enum CodingKeys: String, CodingKey {
-        case began = "began"
-        case reached = "reached"
-    }
-
     public init(began: UInt64, reached: UInt64) {
         self.began = began
         self.reached = reached
@@ -27,13 +22,6 @@ public struct SeenSequence: Hashable, Codable, Sendable {
     public var instance: Instance
     public var nonce: BootNonce
     public var reached: UInt64
-
-    private enum CodingKeys: String, CodingKey {
-        case member = "member"
-        case instance = "instance"
-        case nonce = "nonce"
-        case reached = "reached"
-    }
 
     public init(member: MemberID, instance: Instance, nonce: BootNonce, reached: UInt64) {
         self.member = member
@@ -50,12 +38,6 @@ public struct RollbackVerdict: Hashable, Codable, Sendable {
     public var reached: UInt64
     /// Whether there is a leader that can admit the member again.
     public var isLed: Bool
-
-    private enum CodingKeys: String, CodingKey {
-        case nonce = "nonce"
-        case reached = "reached"
-        case isLed = "isLed"
-    }
 
     public init(nonce: BootNonce, reached: UInt64, isLed: Bool) {
         self.nonce = nonce

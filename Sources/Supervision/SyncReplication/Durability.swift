@@ -18,11 +18,6 @@ public struct Durability: Hashable, Codable, Sendable {
         public var members: [MemberID]
         public var acknowledgements: Int
 
-        private enum CodingKeys: String, CodingKey {
-            case members = "members"
-            case acknowledgements = "acknowledgements"
-        }
-
         public init(members: [MemberID], acknowledgements: Int) {
             self.members = members
             self.acknowledgements = acknowledgements
@@ -43,13 +38,6 @@ public struct Durability: Hashable, Codable, Sendable {
     public var next: SyncSet?
     /// In mode `quorum_strict`: the highest number of acknowledgements reached, which is kept as a minimum.
     public var floor: Int?
-
-    private enum CodingKeys: String, CodingKey {
-        case mode = "mode"
-        case current = "current"
-        case next = "next"
-        case floor = "floor"
-    }
 
     public init(mode: Mode, current: SyncSet, next: SyncSet? = nil) {
         self.mode = mode

@@ -35,13 +35,6 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
         var lineages: [Lineage]
         var maximumTimeline: Timeline
         var primary: PrimaryRecord
-
-        private enum CodingKeys: String, CodingKey {
-            case system = "system"
-            case lineages = "lineages"
-            case maximumTimeline = "maximumTimeline"
-            case primary = "primary"
-        }
     }
 
     /// Tells the files of this upgrade from those of any other.
@@ -71,24 +64,6 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
     /// Statistics and the backup repository have been brought up to date since the last switch.
     public var isTended = false
 
-    private enum CodingKeys: String, CodingKey {
-        case id = "id"
-        case from = "from"
-        case to = "to"
-        case programs = "programs"
-        case member = "member"
-        case term = "term"
-        case phase = "phase"
-        case awaited = "awaited"
-        case reserve = "reserve"
-        case stoppedAt = "stoppedAt"
-        case newSystem = "newSystem"
-        case former = "former"
-        case systems = "systems"
-        case failure = "failure"
-        case isTended = "isTended"
-    }
-
     /// Whether the cluster's data is that of the new version.
     public var isInForce: Bool { phase.keepsReserve || phase == .finished }
 
@@ -109,16 +84,6 @@ public struct UpgradeStatus: Hashable, Codable, Sendable {
     public var failure: String?
     /// What the cluster can't bear now, or still has to do.
     public var warnings: [String]
-
-    private enum CodingKeys: String, CodingKey {
-        case id = "id"
-        case from = "from"
-        case to = "to"
-        case phase = "phase"
-        case reserve = "reserve"
-        case failure = "failure"
-        case warnings = "warnings"
-    }
 }
 
 extension ClusterDocument {

@@ -6,27 +6,6 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
     case finish(dryRun: Bool)
     case rollBack(dryRun: Bool)
     case cancel
-
-    private enum CodingKeys: String, CodingKey {
-        case begin = "begin"
-        case finish = "finish"
-        case rollBack = "rollBack"
-        case cancel = "cancel"
-    }
-
-    private enum BeginCodingKeys: String, CodingKey {
-        case major = "major"
-        case programs = "programs"
-        case dryRun = "dryRun"
-    }
-
-    private enum FinishCodingKeys: String, CodingKey {
-        case dryRun = "dryRun"
-    }
-
-    private enum RollBackCodingKeys: String, CodingKey {
-        case dryRun = "dryRun"
-    }
 }
 
 extension Node {

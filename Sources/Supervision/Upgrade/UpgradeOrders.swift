@@ -83,10 +83,4 @@ public struct UpgradeProgress: Hashable, Codable, Sendable {
     public var id: String
     public var isRelinked: Bool
     public var failure: String?
-
-    private enum CodingKeys: String, CodingKey {
-        case id = "id"
-        case isRelinked = "isRelinked"
-        case failure = "failure"
-    }
 }

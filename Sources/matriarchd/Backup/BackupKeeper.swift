@@ -15,7 +15,7 @@ final class BackupKeeper {
         var isRenewed = false
 
         private enum CodingKeys: String, CodingKey {
-            case id = "id"
+            case id
             case kind = "type"
             case isRenewed = "renewed"
         }

@@ -18,11 +18,6 @@ final class RestoreHandler {
     struct Answer: Codable {
         var mark: RestoreMark?
         var refusal: String?
-
-        private enum CodingKeys: String, CodingKey {
-            case mark = "mark"
-            case refusal = "refusal"
-        }
     }
 
     private let node: any NodeView

@@ -12,10 +12,6 @@ struct ClockReading: Codable {
     /// The milliseconds since 1970.
     var milliseconds: Int64
 
-    private enum CodingKeys: String, CodingKey {
-        case milliseconds = "milliseconds"
-    }
-
     init() {
         let now = WallClock.now()
         milliseconds = now.seconds * 1000 + now.nanoseconds / 1_000_000

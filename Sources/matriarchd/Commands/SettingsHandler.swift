@@ -15,13 +15,6 @@ struct SettingsProposal: Codable {
     /// Nil from an agent of release 0.2.
     var tls: TLSTrial?
 
-    private enum CodingKeys: String, CodingKey {
-        case settings = "settings"
-        case reset = "reset"
-        case isQuorum = "isQuorum"
-        case tls = "tls"
-    }
-
     init(_ change: SettingsChange, security: Security? = nil) {
         tls = TLSTrial(wanted: change.tls, rules: security?.access?.rules)
         settings = change.set

@@ -19,22 +19,11 @@ final class UpgradeHandler {
         let programs: String?
         /// The member that also rehearses.
         let primary: MemberID
-
-        private enum CodingKeys: String, CodingKey {
-            case ticket = "ticket"
-            case major = "major"
-            case programs = "programs"
-            case primary = "primary"
-        }
     }
 
     struct Answer: Codable {
         /// Nil while the member works, on this request or on an earlier one.
         var report: UpgradeReport?
-
-        private enum CodingKeys: String, CodingKey {
-            case report = "report"
-        }
     }
 
     /// One command's round of the members.

@@ -20,11 +20,6 @@ final class ParcelLink: @unchecked Sendable {
     struct Answer: Codable, Sendable {
         var bytes: Data?
         var error: String?
-
-        private enum CodingKeys: String, CodingKey {
-            case bytes = "bytes"
-            case error = "error"
-        }
     }
 
     private final class Mailbox: Sendable {

@@ -14,7 +14,7 @@ struct PeerSystem {
         let system: String?
 
         private enum CodingKeys: String, CodingKey {
-            case cluster = "cluster"
+            case cluster
             case system = "system_identifier"
         }
     }

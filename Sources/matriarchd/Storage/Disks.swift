@@ -15,12 +15,6 @@ final class Disks: Sendable {
         var path: String
         /// Nil on the root disk, and on the disk of the configuration file.
         var mount: String?
-
-        private enum CodingKeys: String, CodingKey {
-            case use = "use"
-            case path = "path"
-            case mount = "mount"
-        }
     }
 
     struct Missing: Hashable, Sendable {

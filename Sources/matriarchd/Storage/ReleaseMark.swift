@@ -14,12 +14,6 @@ struct ReleaseMark: Codable {
     /// What the operator is told; nil until the data is plain.
     var lines: [String]?
 
-    private enum CodingKeys: String, CodingKey {
-        case document = "document"
-        case kept = "kept"
-        case lines = "lines"
-    }
-
     static func path(_ configuration: Configuration) -> String { configuration.stateDirectory + "/released" }
 
     static func read(_ configuration: Configuration) throws -> ReleaseMark? {

@@ -138,11 +138,6 @@ struct StateDirectory {
         var boot: String
         /// The promise is nil while none was given; then nothing is known of this boot either.
         var promise: Promise?
-
-        private enum CodingKeys: String, CodingKey {
-            case boot = "boot"
-            case promise = "promise"
-        }
     }
 
     private var promisePath: String { "\(runtime)/promise.json" }

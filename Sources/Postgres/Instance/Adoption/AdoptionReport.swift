@@ -5,12 +5,6 @@ public struct AdoptionReport: Encodable, Sendable {
         public let setting: String
         public let now: String
         public let afterwards: String
-
-        private enum CodingKeys: String, CodingKey {
-            case setting = "setting"
-            case now = "now"
-            case afterwards = "afterwards"
-        }
     }
 
     /// Why the directory can't be adopted, each with its remedy.
@@ -20,10 +14,10 @@ public struct AdoptionReport: Encodable, Sendable {
     public var lines: [String] = []
 
     private enum CodingKeys: String, CodingKey {
-        case verdict = "verdict"
-        case obstacles = "obstacles"
-        case differences = "differences"
-        case lines = "lines"
+        case verdict
+        case obstacles
+        case differences
+        case lines
     }
 
     public init(obstacles: [String] = [], lines: [String] = []) {
