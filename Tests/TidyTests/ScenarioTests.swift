@@ -1,9 +1,9 @@
 import TestSupport
 import Testing
 
-private let page = "docs/internals/safety.md"
+private let page = "Tests/SimulatorTests/Scenarios.md"
 
-/// The page on failures and safeguards names tests and scripts; each of them must exist.
+/// The list of failures and safeguards names tests and scripts; each of them must exist.
 @Suite struct ScenarioTests {
     @Test func eachTestThatIsNamedExists() throws {
         let names = try SourceTree.read(SourceTree.root + "/" + page)
