@@ -93,7 +93,7 @@ compare: build       ## the same faults for Matriarch and its peers, as root; ho
 	@scripts/patroni
 	$(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
 
-docs: deps           ## write the texts that are made from the tables of settings and metrics
+docs: deps           ## write the texts that are made from the tables of commands, settings and metrics
 	REWRITE=1 swift test --filter 'GeneratedTextTests|MetricsTests'
 
 clean:               ## remove all that was built

@@ -73,7 +73,7 @@ let package = Package(
         // ── touches the world ──
         library("Platform", ["CLinux", "CSystemd"]),
         library("Issuing", ["COpenSSL"]),
-        library("Postgres", ["CPostgres", "Issuing", "Platform", "Consensus", "Supervision"]),
+        library("Postgres", ["CPostgres", "Config", "Issuing", "Platform", "Consensus", "Supervision"]),
         library("Peers", ["COpenSSL", "Platform", "Consensus", "Supervision"]),
         .target(
             name: "HTTP", dependencies: ["CMicroHTTP", "Platform", "Consensus", "Supervision"],
@@ -132,12 +132,12 @@ let package = Package(
         tests(
             "SimulatorTests",
             ["Simulator", "Consensus", "Supervision", "Platform", "Nemesis", "TestSupport"],
-            exclude: ["Histories"]),
+            exclude: ["Histories", "Scenarios.md"]),
         tests("PlatformTests", ["Platform", "TestSupport"]),
         tests(
             "PostgresTests",
             [
-                "Postgres", "Issuing", "Platform", "Consensus", "Supervision", "Simulator", "Lab",
+                "Postgres", "Config", "Issuing", "Platform", "Consensus", "Supervision", "Simulator", "Lab",
                 "TestSupport",
             ],
             exclude: ["Scripts", "Snapshots"]),

@@ -1,7 +1,4 @@
-/// Splits text in postgresql.conf syntax into settings; knows nothing of what they mean.
-///
-/// As Postgres does: `key = value` or `key value`, `#` begins a comment, values with anything but letters,
-/// digits and `-._:/+` are quoted, `''` and `\'` are quotes inside quotes.
+/// Reads the agent's own settings file strictly, and knows nothing of what its settings mean.
 enum ConfigurationFile {
     struct Line: Hashable {
         let number: Int
@@ -57,74 +54,21 @@ enum ConfigurationFile {
         return place
     }
 
-    private static func parse(line: String, number: Int) throws(Problem) -> Line? {
-        guard !line.isEmpty, !line.hasPrefix("#") else { return nil }
-        let key = String(line.prefix { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") })
-        guard !key.isEmpty else {
-            throw Problem(number: number, text: "'\(line)' is not a setting; write key = 'value'")
-        }
-        var rest = line.dropFirst(key.count).trimmed
-        if rest.hasPrefix("=") { rest = rest.dropFirst().trimmed }
-        guard !rest.isEmpty, !rest.hasPrefix("#") else {
-            throw Problem(number: number, text: "\(key) has no value; write \(key) = 'value'")
-        }
-        let (value, after) = rest.hasPrefix("'") ? try quoted(rest, key, number) : bare(rest)
-        guard after.isEmpty || after.hasPrefix("#") else {
+    private static func parse(line text: String, number: Int) throws(Problem) -> Line? {
+        let line = SettingLine(Array(text.utf8)[...])
+        let (key, problem) = (line.key, { Problem(number: number, text: $0) })
+        switch line.flaw {
+        case .noKey: throw problem("'\(text)' is not a setting; write key = 'value'")
+        case .noValue: throw problem("\(key) has no value; write \(key) = 'value'")
+        case .openQuote: throw problem("\(key): the quote is not closed")
+        case .rest(let after):
             let advice = "quote a value that has spaces or special characters: \(key) = '…'"
-            throw Problem(number: number, text: "\(key): '\(after)' after the value; \(advice)")
+            throw problem("\(key): '\(after)' after the value; \(advice)")
+        case nil: break
         }
-        return Line(number: number, key: key.lowercased(), value: value)
-    }
-
-    private static func bare(_ text: String) -> (value: String, after: String) {
-        let value = text.prefix { $0.isASCII && ($0.isLetter || $0.isNumber || "-._:/+".contains($0)) }
-        return (String(value), text.dropFirst(value.count).trimmed)
-    }
-
-    private static func quoted(_ text: String, _ key: String, _ number: Int) throws(Problem) -> (
-        String, String
-    ) {
-        var value: [UInt8] = []
-        var rest = Array(text.utf8.dropFirst())[...]
-        while let byte = rest.popFirst() {
-            switch byte {
-            case UInt8(ascii: "'") where rest.first != UInt8(ascii: "'"):
-                guard let text = String(validating: value, as: UTF8.self) else {
-                    let advice = "write letters as they are instead of as \\ooo"
-                    throw Problem(number: number, text: "\(key): the value is not UTF-8; \(advice)")
-                }
-                return (text, String(decoding: rest, as: UTF8.self).trimmed)
-            case UInt8(ascii: "'"):
-                value.append(rest.removeFirst())
-            case UInt8(ascii: "\\"):
-                value.append(escaped(&rest))
-            default:
-                value.append(byte)
-            }
+        guard let value = String(validating: line.valueBytes, as: UTF8.self) else {
+            throw problem("\(key): the value is not UTF-8; write letters as they are instead of as \\ooo")
         }
-        throw Problem(number: number, text: "\(key): the quote is not closed")
-    }
-
-    /// The byte that a backslash and what follows it stand for: `\n`, `\047`, or the character itself.
-    private static func escaped(_ rest: inout ArraySlice<UInt8>) -> UInt8 {
-        guard let first = rest.popFirst() else { return UInt8(ascii: "\\") }
-        switch first {
-        case UInt8(ascii: "b"): return 8
-        case UInt8(ascii: "t"): return 9
-        case UInt8(ascii: "n"): return 10
-        case UInt8(ascii: "f"): return 12
-        case UInt8(ascii: "r"): return 13
-        case UInt8(ascii: "0")...UInt8(ascii: "7"):
-            var value = UInt(first - UInt8(ascii: "0"))
-            for _ in 0..<2 {
-                guard let next = rest.first, (UInt8(ascii: "0")...UInt8(ascii: "7")).contains(next) else {
-                    break
-                }
-                value = value * 8 + UInt(next - UInt8(ascii: "0"))
-                rest.removeFirst()
-            }
-            return UInt8(truncatingIfNeeded: value)
-        default: return first
-        }
+        return line.name.map { Line(number: number, key: $0, value: value) }
     }
 }

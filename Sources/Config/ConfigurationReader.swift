@@ -156,9 +156,7 @@ struct ConfigurationReader {
     private mutating func include(directory: String, from origin: Origin, depth: Int) {
         switch sources.files.names(directory) {
         case .success(let names):
-            for name in names.sorted() where name.hasSuffix(".conf") && !name.hasPrefix(".") {
-                readFile(directory + "/" + name, depth: depth)
-            }
+            for file in SettingInclude.files(among: names, in: directory) { readFile(file, depth: depth) }
         case .failure(.missing):
             refuse("include_dir", directory, origin, "there is no such directory")
         case .failure(.unreadable(let reason)):

@@ -84,11 +84,3 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
             && text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-._".contains($0)) }
     }
 }
-
-extension StringProtocol {
-    /// Without spaces and tabs at both ends.
-    var trimmed: String {
-        let start = drop { $0 == " " || $0 == "\t" || $0 == "\r" }
-        return String(start.reversed().drop { $0 == " " || $0 == "\t" || $0 == "\r" }.reversed())
-    }
-}

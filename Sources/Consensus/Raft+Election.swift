@@ -1,4 +1,4 @@
-// The candidate's side of an election (protocol: Election, "Who stands").
+// The candidate's side of an election (protocol: Election).
 
 extension Raft {
     /// How long an attempt may take before it is given up; refusals end it sooner.

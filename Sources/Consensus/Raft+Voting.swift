@@ -1,4 +1,4 @@
-// The voter's side of an election (protocol: Election, "Who gets a vote").
+// The voter's side of an election (protocol: Election).
 
 extension Raft {
     /// "Would you?": answered by the same rules as a vote, but nothing changes.

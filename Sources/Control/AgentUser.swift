@@ -22,22 +22,10 @@ public struct AgentUser {
         uid = owner ?? getpwnam("postgres")?.pointee.pw_uid ?? 0
     }
 
-    /// Does something with this user's rights. For root that changes the rights of all threads meanwhile.
+    /// Does something with this user's rights.
     public func withRights<Value>(_ work: () throws -> Value) throws -> Value {
         guard geteuid() == 0, uid != 0 else { return try work() }
-        var groups = [gid_t](repeating: 0, count: Int(max(0, getgroups(0, nil))))
-        let (count, group) = (getgroups(Int32(groups.count), &groups), getegid())
-        defer {
-            if seteuid(0) != 0 || setegid(group) != 0 || setgroups(Int(max(0, count)), groups) != 0 {
-                Log.warning("root's rights can't be taken back")
-            }
-        }
-        let entry = getpwuid(uid)?.pointee
-        let gid = entry?.pw_gid ?? uid
-        try system("initgroups") { entry.map { initgroups($0.pw_name, gid) } ?? setgroups(0, nil) }
-        try system("setegid") { setegid(gid) }
-        try system("seteuid") { seteuid(uid) }
-        return try work()
+        return try (ServiceUser(uid: uid) ?? ServiceUser((uid, uid))).withRights(work)
     }
 
     /// The files that are there and that this user can't read. Other users than root and the agent's can't

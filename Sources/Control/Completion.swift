@@ -1,3 +1,5 @@
+internal import Platform
+
 /// Completion of `matriarch` in shells.
 enum Completion {
     /// Prints the names of all members, for whatever stands for a NODE.
@@ -87,15 +89,16 @@ enum Completion {
 
     static var zsh: String {
         func described(_ pairs: [(String, String)]) -> String {
-            pairs.map { " \(quoted($0.0 + ":" + $0.1))" }.joined()
+            pairs.map { " \(($0.0 + ":" + $0.1).shellQuoted)" }.joined()
         }
         let groups = groupNames.map { word in
             let pairs = followers(of: word).map { ($0.name, $0.entry.summary) }
             return "        \(word)) words=(\(described(pairs).dropFirst())) ;;\n"
         }
         let commands = names.map { name, entry in
-            let specifications = flags(of: entry).map { " " + quoted(zshFlag($0)) }.joined()
-            let operand = entry.operand.map { " " + quoted("1:\($0.value):" + zshValues($0.value)) } ?? ""
+            let specifications = flags(of: entry).map { " " + zshFlag($0).shellQuoted }.joined()
+            let operand =
+                entry.operand.map { " " + ("1:\($0.value):" + zshValues($0.value)).shellQuoted } ?? ""
             return "        '\(name)') _arguments\(specifications)\(operand) ;;\n"
         }
         let first = firstWords.map { ($0, summary(of: $0)) }
@@ -139,8 +142,6 @@ enum Completion {
     private static func zshValues(_ kind: String) -> String {
         ["FILE": "_files", "NODE": "_matriarch_members"][kind] ?? " "
     }
-
-    private static func quoted(_ text: String) -> String { "'" + text.replacing("'", with: "'\\''") + "'" }
 
     // MARK: fish
 

@@ -39,11 +39,11 @@ public struct ControlClient {
     /// Sends a request and hands over the answer piece by piece.
     ///
     /// - Parameters:
-    ///   - silence: how long the agent may say nothing, in nanoseconds; nil waits for ever (`--follow`).
+    ///   - silence: how long the agent may say nothing; nil waits for ever (`--follow`).
     ///   - receive: lines and data as they come.
     /// - Returns: the agent's exit code and its reason.
     public func run(
-        _ request: ControlRequest, silence: Int64? = 30_000_000_000, receive: (ControlAnswer) -> Void
+        _ request: ControlRequest, silence: Duration? = .seconds(30), receive: (ControlAnswer) -> Void
     ) throws(Failure) -> (code: Int32, reason: String?) {
         let fd = try connect()
         defer { close(fd) }
@@ -84,8 +84,8 @@ public struct ControlClient {
         }
     }
 
-    private func read(_ fd: Int32, into buffer: inout [UInt8], _ silence: Int64?) throws(Failure) {
-        let deadline = silence.map { BootClock.now() + $0 }
+    private func read(_ fd: Int32, into buffer: inout [UInt8], _ silence: Duration?) throws(Failure) {
+        let deadline = silence.map(Deadline.after)
         var chunk = [UInt8](repeating: 0, count: 64 * 1024)
         while true {
             switch chunk.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
@@ -94,7 +94,7 @@ public struct ControlClient {
             case .wouldBlock: break
             }
             let left = deadline.map { max(0, ($0 - BootClock.now() + 999_999) / 1_000_000) } ?? -1
-            if left == 0 { throw .silent(path: path, seconds: (silence ?? 0) / 1_000_000_000) }
+            if left == 0 { throw .silent(path: path, seconds: silence?.components.seconds ?? 0) }
             var wait = pollfd(fd: fd, events: Int16(POLLIN), revents: 0)
             _ = poll(&wait, 1, Int32(clamping: left))
         }

@@ -18,6 +18,12 @@ public enum LocalMachine {
         return versions.map { "\(root)/\($0)/bin" }.filter { Files.exists($0 + "/postgres") }
     }
 
+    /// `matriarchd`: the one beside this program, or else the package's.
+    public static var agentProgram: String {
+        let beside = ProcessTable.program(getpid()).map { Files.directory(of: $0.path) + "/matriarchd" }
+        return beside.flatMap { Files.exists($0) ? $0 : nil } ?? "/usr/bin/matriarchd"
+    }
+
     /// Far more than any settings file holds.
     private static let mostSettingsBytes = 1 << 20
 

@@ -55,7 +55,7 @@ public struct MachineFacts: Hashable, Sendable {
     }
 
     private mutating func readPostmaster(_ directory: String) {
-        guard let pid = Self.line("\(directory)/postmaster.pid").flatMap({ Int32($0) }) else { return }
+        guard let pid = PostmasterFile(in: directory)?.pid else { return }
         let limits = Self.text("/proc/\(pid)/limits")?.split(separator: "\n") ?? []
         let files = limits.first { $0.hasPrefix("Max open files") }
         openFiles = files?.split(separator: " ").dropFirst(3).first.flatMap { Int($0) }

@@ -100,9 +100,3 @@ extension SettingsChange {
         return SettingsRefusal(description: "\(setting.key): \(way)")
     }
 }
-
-extension StringProtocol {
-    fileprivate var trimmed: String {
-        String(drop { $0 == " " }.reversed().drop { $0 == " " }.reversed())
-    }
-}

@@ -2,7 +2,7 @@ internal import COpenSSL
 internal import Glibc
 
 /// The agents' certificate authority for Postgres. Every member derives it from the cluster's key
-/// (docs/internals/tls.md). All texts are in PEM form.
+/// (docs/internals/security.md). All texts are in PEM form.
 public struct ClusterAuthority: Sendable {
     public struct Failure: Error, CustomStringConvertible {
         public let description: String

@@ -37,6 +37,8 @@ public final class ChildProcess {
         }
     }
 
+    public static let killSignal = SIGKILL
+
     /// Pieces of captured output are read this large.
     private static let pieceBytes = 16 * 1024
     /// How long a program's last output is read after its end, when a child of its own keeps the pipe open.
@@ -223,12 +225,40 @@ public final class ChildProcess {
             workingDirectory: workingDirectory, standardOutput: .capture(limit: captureLimit),
             standardError: .capture(limit: captureLimit))
         var exit = child.wait(until: deadline)
-        if exit == nil {
-            // With all that it started: a shell's command would go on alone.
-            if kill(-child.pid, SIGKILL) != 0 { try child.signal(SIGKILL) }
-            exit = child.wait()
-        }
+        if exit == nil { exit = try child.stop() }
         return (exit ?? .unknown, child.captured(.output), child.captured(.error))
+    }
+
+    /// Waits for the end, and stops the program at the deadline or when it is no longer wanted.
+    ///
+    /// - Parameters:
+    ///   - interval: how often `isWanted` is asked.
+    ///   - stopping: the signal and the time that `stop` gets.
+    /// - Returns: nil when the program was stopped.
+    public func finish(
+        until deadline: Int64 = .max, every interval: Duration = .milliseconds(100),
+        stopping: (signal: Int32, within: Duration?) = (killSignal, nil),
+        isWanted: () throws -> Bool = { true },
+        onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
+    ) throws -> Exit? {
+        repeat {
+            if let exit = wait(until: Deadline.after(interval), onOutput: onOutput) { return exit }
+        } while try !Deadline.isPast(deadline) && isWanted()
+        try stop(by: stopping.signal, within: stopping.within)
+        return nil
+    }
+
+    /// Signals the program and waits for its end. SIGKILL goes to its process group, since a shell's command
+    /// or a worker would go on alone.
+    ///
+    /// - Parameter limit: for a program that may hang on a disk.
+    /// - Returns: nil when it still runs.
+    @discardableResult
+    public func stop(by number: Int32 = killSignal, within limit: Duration? = nil) throws(SystemError)
+        -> Exit?
+    {
+        if number != SIGKILL || kill(-pid, SIGKILL) != 0 { try signal(number) }
+        return wait(until: limit.map(Deadline.after) ?? .max)
     }
 
     // MARK: Captured output

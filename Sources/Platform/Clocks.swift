@@ -94,9 +94,7 @@ public enum SecureRandom {
     }
 
     /// 256 bits, in hexadecimal.
-    public static func key() -> String {
-        bytes(32).map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
-    }
+    public static func key() -> String { bytes(32).hexadecimal }
 }
 
 /// What this machine is called.

@@ -12,7 +12,7 @@ public enum Files {
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: min(limit + 1, 64 * 1024))
         while true {
-            let count = try system("read", path) { read(fd, &chunk, chunk.count) }
+            let count = try system("read", path) { Glibc.read(fd, &chunk, chunk.count) }
             if count == 0 { return bytes }
             bytes.append(contentsOf: chunk[..<count])
             if bytes.count > limit {

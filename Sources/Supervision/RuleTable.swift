@@ -1,6 +1,6 @@
 extension Rule {
     /// Every rule, in the order in which a node asks them. The first that applies wins, so the order is part
-    /// of the safety argument (docs/internals/protocol-herd.md).
+    /// of the safety argument (docs/internals/architecture.md).
     static let all: [Rule] = [
         // Fencing comes before everything else.
         guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,

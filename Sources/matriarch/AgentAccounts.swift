@@ -1,7 +1,6 @@
 import Consensus
 import Control
 import FoundationEssentials
-import Glibc
 import Platform
 import Postgres
 
@@ -26,7 +25,7 @@ struct AgentAccounts {
             throw PostgresError(
                 .refused, "the request", "its names and password may take at most \(Self.mostBytes) bytes")
         }
-        let limit = BootClock.now() + holdTime.nanoseconds
+        let limit = Deadline.after(holdTime)
         while true {
             var step = AccountStep(request, member: member)
             guard var progress = send(step), progress.state != .olderAgent else { return nil }
@@ -37,7 +36,7 @@ struct AgentAccounts {
             guard BootClock.now() < limit else {
                 throw PostgresError(.server(.cannotConnectNow), "", "\(progress.text); nothing was changed")
             }
-            Self.pause()
+            Deadline.pause(.milliseconds(100))
         }
     }
 
@@ -57,7 +56,7 @@ struct AgentAccounts {
             case .ticket, .olderAgent, .forgotten: throw lost
             case .silent:
                 guard BootClock.now() - heardAt < silence.nanoseconds else { throw lost }
-                Self.pause()
+                Deadline.pause(.milliseconds(100))
                 continue
             case .running: break
             case .part, .lastPart:
@@ -66,13 +65,11 @@ struct AgentAccounts {
             }
             heardAt = BootClock.now()
             guard last.state == .lastPart else { continue }
-            guard let outcome = try? JSONDecoder().decode(AccountOutcome.self, from: json) else { throw lost }
+            guard let outcome = JSON.read(AccountOutcome.self, from: json) else { throw lost }
             if let error = outcome.error { throw error }
             return outcome
         }
     }
-
-    private static func pause() { _ = poll(nil, 0, 100) }
 }
 
 extension AgentAccounts {
@@ -84,11 +81,9 @@ extension AgentAccounts {
 extension Conversation {
     /// Sends an `AccountStep` or a `RelayStep`. The answer is nil when the local agent can't be asked.
     func progress(after step: some Encodable) -> AccountProgress? {
-        guard let matter = try? JSONEncoder().encode(step) else { return nil }
-        let (json, code, complaint) = answer(
-            to: .accountRequest, ["matter": String(decoding: matter, as: UTF8.self)],
-            silence: Duration.seconds(10).nanoseconds)
-        if code == .tryAgain { return AccountProgress(.silent, complaint ?? code.meaning) }
-        return json.flatMap { try? JSONDecoder().decode(AccountProgress.self, from: Data($0)) }
+        guard let payload = try? JSON.text(of: step) else { return nil }
+        let reply = ask(.accountRequest, ["matter": payload], as: AccountProgress.self, silence: .seconds(10))
+        if reply.code == .tryAgain { return AccountProgress(.silent, reply.failure ?? reply.code.meaning) }
+        return reply.value
     }
 }

@@ -14,10 +14,7 @@ enum CommandLineProgram {
 
     private static func run(_ arguments: [String], wantsJSON: inout Bool) -> ExitCode {
         let parsed: ParsedArguments
-        do { parsed = try ArgumentParser.parse(arguments) } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return .usage
-        }
+        do { parsed = try ArgumentParser.parse(arguments) } catch { return fail(.usage, "\(error)") }
         switch parsed {
         case .help(let text): StandardOutput.say(text)
         case .version where wantsJSON: StandardOutput.say(jsonOf: ["version": Release.version])
@@ -34,8 +31,7 @@ enum CommandLineProgram {
             machine: LocalMachine.facts, files: LocalMachine.files, path: invocation.config, flags: [])
         if let path = invocation.config, !Files.exists(path) {
             // Otherwise a mistyped path would act on this machine's default cluster.
-            Transcript.complain("matriarch: --config \(path): there is no such file\n")
-            return .configuration
+            return fail(.configuration, "--config \(path): there is no such file")
         }
         let code = settleAndRun(invocation, sources, .readLeniently(sources))
         // A running agent answers even if its file has been broken since. When no agent answers, errors in
@@ -43,7 +39,7 @@ enum CommandLineProgram {
         guard code == .unreachable, case .refused(let errors) = Configuration.read(sources) else {
             return code
         }
-        for error in errors { Transcript.complain("matriarch: \(error)\n") }
+        for error in errors { warn("\(error)") }
         return .configuration
     }
 
@@ -59,8 +55,7 @@ enum CommandLineProgram {
         var poller = StatusPoller(Conversation(socketPath: socketPath, invocation: invocation))
         guard let status = poller.poll() else { return poller.code }
         do { return run(try invocation.settled(by: status), sources, configuration) } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return error.exitCode
+            return fail(error.exitCode, "\(error)")
         }
     }
 

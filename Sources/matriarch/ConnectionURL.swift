@@ -16,7 +16,7 @@ enum URLFormat: String, CaseIterable {
         guard let name = invocation["format"] else { return .libpq }
         if let format = URLFormat(rawValue: name) { return format }
         let known = allCases.map(\.rawValue).joined(separator: ", ")
-        Transcript.complain("matriarch: --format \(name): must be one of: \(known)\n")
+        warn("--format \(name): must be one of: \(known)")
         return nil
     }
 
@@ -94,8 +94,7 @@ struct ConnectionURL {
             if byte < 128, character.isLetter || character.isNumber || "-._~".contains(character) {
                 return String(character)
             }
-            let digits = String(byte, radix: 16, uppercase: true)
-            return "%" + (digits.count < 2 ? "0" : "") + digits
+            return "%" + [byte].hexadecimal.uppercased()
         }.joined()
     }
 }

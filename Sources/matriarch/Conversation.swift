@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -9,14 +8,58 @@ struct Conversation {
     let socketPath: String
     let invocation: Invocation
 
-    /// Runs a command and collects what it says.
-    func ask(
-        _ command: CommandID, _ arguments: [String: String] = [:], silence: Int64? = 30_000_000_000,
-        receive: (ControlAnswer) -> Void
-    ) -> ExitCode {
-        let (code, complaint) = hear(command, arguments, silence: silence, receive: receive)
-        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
-        return code
+    /// How a request has ended. It has a value, or else a failure that is not printed yet.
+    struct Reply<Value> {
+        /// The last value that came, if the request has succeeded.
+        var value: Value?
+        /// That value as it was sent.
+        var json: [UInt8]?
+        var code: ExitCode
+        var failure: String?
+
+        /// Prints the failure, or goes on with the value.
+        func then(_ body: (Value) -> ExitCode) -> ExitCode { value.map(body) ?? failed() }
+
+        func failed() -> ExitCode { failure.map { fail(code, $0) } ?? code }
+    }
+
+    /// Sends a request whose answer is one value, or a row of them. Nothing is printed.
+    ///
+    /// - Parameters:
+    ///   - command: the command to send, if it is not the one that was typed.
+    ///   - each: gets every value as it comes; nil for one that can't be read.
+    func ask<Value: Decodable>(
+        _ command: CommandID? = nil, _ arguments: [String: String] = [:], as type: Value.Type,
+        silence: Duration? = .seconds(30), onLine: (String) -> Void = { _ in },
+        each: (Value?, _ json: [UInt8]) -> Void = { _, _ in }
+    ) -> Reply<Value> {
+        var reply = Reply<Value>(code: .refused)
+        let request = ControlRequest(command: (command ?? invocation.entry.id).rawValue, arguments: arguments)
+        do {
+            let end = try ControlClient(socketPath: socketPath).run(request, silence: silence) { answer in
+                if case .line(let text) = answer { onLine(text) }
+                guard case .data(let json) = answer else { return }
+                (reply.value, reply.json) = (JSON.read(type, from: json), json)
+                each(reply.value, json)
+            }
+            (reply.code, reply.failure) = (ExitCode(rawValue: end.code) ?? .refused, end.reason)
+        } catch { (reply.code, reply.failure) = (error.exitCode, "\(error)") }
+        if reply.code != .done { return Reply(code: reply.code, failure: reply.failure) }
+        if reply.value == nil { (reply.code, reply.failure) = (.refused, Self.unreadable) }
+        return reply
+    }
+
+    /// Asks what was typed. With `--json` the answer is printed as it is, and otherwise by `print`.
+    func show<Value: Decodable>(_ type: Value.Type, silence: Duration = .seconds(30), print: (Value) -> Void)
+        -> ExitCode
+    {
+        let reply = ask(nil, agentArguments, as: type, silence: silence)
+        if invocation.wantsJSON, let json = reply.json {
+            StandardOutput.say(json: json)
+            return .done
+        }
+        reply.value.map(print)
+        return reply.then { _ in .done }
     }
 
     /// The agent's answer to an accepted change, decoded and as it was sent.
@@ -25,28 +68,16 @@ struct Conversation {
         let json: [UInt8]
     }
 
-    /// Asks for a change. What was accepted is nil unless the code is `done`.
+    /// Asks for a change, and prints a failure. What was accepted is nil unless the code is `done`.
     ///
-    /// - Parameters:
-    ///   - command: the command to send, if it is not the one that was typed.
-    ///   - willRetry: the caller asks again, so a `tryAgain` is not printed.
+    /// - Parameter willRetry: the caller asks again, so a `tryAgain` is not printed.
     func askForChange(
-        _ arguments: [String: String], command: CommandID? = nil, silence: Int64 = 30_000_000_000,
+        _ arguments: [String: String], command: CommandID? = nil, silence: Duration = .seconds(30),
         willRetry: Bool = false
     ) -> (code: ExitCode, accepted: Accepted?) {
-        var accepted: Accepted?
-        var (code, complaint) = hear(command ?? invocation.entry.id, arguments, silence: silence) {
-            answer in
-            if case .line(let progress) = answer { tell(progress) }
-            guard case .data(let json) = answer else { return }
-            accepted = (try? JSONDecoder().decode(CommandAnswer.self, from: Data(json)))
-                .map { Accepted(answer: $0, json: json) }
-        }
-        if code == .done, accepted == nil { (code, complaint) = (.refused, Conversation.unreadable) }
-        if let complaint, !willRetry || code != .tryAgain {
-            Transcript.complain("matriarch: \(complaint)\n")
-        }
-        return (code, accepted)
+        let reply = ask(command, arguments, as: CommandAnswer.self, silence: silence, onLine: tell)
+        if let answer = reply.value { return (.done, Accepted(answer: answer, json: reply.json ?? [])) }
+        return (willRetry && reply.code == .tryAgain ? .tryAgain : reply.failed(), nil)
     }
 
     func show(_ accepted: Accepted) {
@@ -59,30 +90,6 @@ struct Conversation {
         if !invocation.wantsJSON { StandardOutput.say(line + "\n") }
     }
 
-    /// Like `ask`, but returns the error message instead of printing it.
-    private func hear(
-        _ command: CommandID, _ arguments: [String: String], silence: Int64?,
-        receive: (ControlAnswer) -> Void
-    ) -> (code: ExitCode, complaint: String?) {
-        do {
-            let (code, reason) = try ControlClient(socketPath: socketPath).run(
-                ControlRequest(command: command.rawValue, arguments: arguments), silence: silence,
-                receive: receive)
-            return (ExitCode(rawValue: code) ?? .refused, reason)
-        } catch { return (error.exitCode, "\(error)") }
-    }
-
-    /// Sends a command that is answered by one JSON value. Errors are returned, not printed.
-    func answer(
-        to command: CommandID, _ arguments: [String: String] = [:], silence: Int64 = 30_000_000_000
-    ) -> (json: [UInt8]?, code: ExitCode, complaint: String?) {
-        var json: [UInt8]?
-        let (code, complaint) = hear(command, arguments, silence: silence) { answer in
-            if case .data(let bytes) = answer { json = bytes }
-        }
-        return (code == .done ? json : nil, code, complaint)
-    }
-
     /// A request that only tests the caller's permission; the control socket has no command for that. An
     /// agent checks the permission first, and then refuses `--force` with `--region` without doing or
     /// recording anything.
@@ -92,10 +99,8 @@ struct Conversation {
 
     /// Nil when the caller may command a failover. Otherwise prints the refusal and returns the exit code.
     func lackOfPermission() -> ExitCode? {
-        let (_, code, complaint) = answer(to: Self.permissionProbe.command, Self.permissionProbe.arguments)
-        guard code == .notPermitted else { return nil }
-        Transcript.complain("matriarch: \(complaint ?? code.meaning)\n")
-        return code
+        let reply = ask(Self.permissionProbe.command, Self.permissionProbe.arguments, as: CommandAnswer.self)
+        return reply.code == .notPermitted ? fail(reply.code, reply.failure ?? reply.code.meaning) : nil
     }
 
     /// The status, for a caller that can go on without it. An error is printed.
@@ -104,11 +109,17 @@ struct Conversation {
         return poller.poll()
     }
 
+    /// Shows a plan, on stderr since stdout has one value with `--json`, and has the operator agree.
+    func isAgreed(to plan: [String], asks: Bool = true) -> Bool {
+        for line in plan { Transcript.complain("- \(line)\n") }
+        return invocation.has("yes") || !asks || Self.confirm()
+    }
+
     /// Asks the operator on stderr, since stdout has one value with `--json`.
     static func confirm(_ question: String = "", answer: () -> String? = { readLine() }) -> Bool {
         StandardOutput.complain(question + "Type yes to go on:\n")
         if answer() == "yes" { return true }
-        Transcript.complain("matriarch: nothing was changed: say --yes to agree\n")
+        warn("nothing was changed: say --yes to agree")
         return false
     }
 
@@ -131,14 +142,32 @@ struct StatusPoller {
     var codeWhenLate: ExitCode { code == .done ? .tryAgain : code }
 
     mutating func poll() -> StatusReport? {
-        let wasAnswered = code == .done
-        let (json, ended, complaint) = conversation.answer(to: .status)
-        let report = json.flatMap { try? JSONDecoder().decode(StatusReport.self, from: Data($0)) }
-        code = ended == .done && report == nil ? .refused : ended
-        if code != .done, wasAnswered {
-            Transcript.complain("matriarch: \(complaint ?? Conversation.unreadable)\n")
+        let (wasAnswered, reply) = (code == .done, conversation.ask(.status, as: StatusReport.self))
+        code = wasAnswered ? reply.then { _ in .done } : reply.code
+        return reply.value
+    }
+
+    /// Polls until `outcome` gives a value, and returns nil at the timeout.
+    ///
+    /// - Parameter outcome: gets nil when the agent has not answered.
+    mutating func wait<Outcome, Failure>(
+        _ timeout: Duration, every interval: Duration,
+        for outcome: (StatusReport?) throws(Failure) -> Outcome?
+    ) throws(Failure) -> Outcome? {
+        let end = Deadline.after(timeout)
+        return try wait(every: interval, until: end, for: outcome)
+    }
+
+    /// The same with a deadline that may move.
+    mutating func wait<Outcome, Failure>(
+        every interval: Duration, until end: @autoclosure () -> Int64,
+        for outcome: (StatusReport?) throws(Failure) -> Outcome?
+    ) throws(Failure) -> Outcome? {
+        while true {
+            if let outcome = try outcome(poll()) { return outcome }
+            if Deadline.isPast(end()) { return nil }
+            Deadline.pause(interval)
         }
-        return report
     }
 }
 
@@ -149,12 +178,12 @@ extension StandardOutput {
         say(String(decoding: json, as: UTF8.self) + "\n")
     }
 
+    static func say(lines: [String]) { if !lines.isEmpty { say(lines.joined(separator: "\n") + "\n") } }
+
     /// Prints a value of the command line in the same JSON format as the agent uses.
     static func say(jsonOf value: some Encodable) {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        do { say(json: try encoder.encode(value)) } catch {
-            Transcript.complain("matriarch: the answer can't be encoded as JSON: \(error)\n")
+        do { say(json: try JSON.bytes(of: value)) } catch {
+            warn("the answer can't be encoded as JSON: \(error)")
         }
     }
 }

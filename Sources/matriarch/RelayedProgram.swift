@@ -36,7 +36,7 @@ struct RelayedProgram {
             do {
                 if let client = try Sockets.accept(listener)?.fd { carriers.append(try carry(client)) }
             } catch {
-                Transcript.complain("matriarch: \(error)\n")
+                warn("\(error)")
                 kill(child, SIGTERM)
             }
         }
@@ -51,7 +51,7 @@ struct RelayedProgram {
         try Thread.start(name: "requests") { [send] in
             defer { close(client) }
             do { try RelayedSession(send).carry(client) } catch {
-                Transcript.complain("matriarch: \(error)\n")
+                warn("\(error)")
             }
         }
     }

@@ -1,6 +1,5 @@
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -18,19 +17,16 @@ struct Rotation {
     /// The arguments that say what is rotated.
     let subject: [String: String]
 
-    /// These are in nanoseconds.
-    private static let pollInterval: Int64 = 100_000_000
-    private static let retryInterval: Int64 = 500_000_000
-    private static let timeout: Int64 = 60_000_000_000
+    private static let retryInterval = Duration.milliseconds(500)
+    private static let timeout = Duration.seconds(60)
     /// The leader commits one change at a time, so a request just after another may have to be repeated.
     private static let attempts = 6
 
     /// What this node's files hold. The agent refuses this as it would refuse the rotation.
     func progress() throws(Failure) -> RotationProgress {
         let question = subject.merging(["dry-run": "true"]) { $1 }
-        let (json, code, complaint) = conversation.answer(to: conversation.invocation.entry.id, question)
-        guard let json, let progress = try? JSONDecoder().decode(RotationProgress.self, from: Data(json))
-        else { throw Failure(code == .done ? .refused : code, complaint ?? Conversation.unreadable) }
+        let reply = conversation.ask(nil, question, as: RotationProgress.self)
+        guard let progress = reply.value else { throw Failure(reply.code, reply.failure) }
         return progress
     }
 
@@ -48,12 +44,11 @@ struct Rotation {
     {
         let request = subject.merging(values) { $1 }
         var wanted = try submit(request)
-        let end = BootClock.now() + Self.timeout
         var poller = StatusPoller(conversation)
         var lacking = "this node has not heard of its commit"
-        while BootClock.now() < end {
-            defer { BootClock.sleep(nanoseconds: Self.pollInterval) }
-            guard let status = poller.poll(), let told = status.document, told >= wanted else { continue }
+        let outcome = try poller.wait(Self.timeout, every: .milliseconds(100)) {
+            status throws(Failure) -> (StatusReport, RotationProgress)? in
+            guard let status, let told = status.document, told >= wanted else { return nil }
             // A change that only the former leader knew of is lost, and the status does not show that.
             if told.term > wanted.term {
                 wanted = try submitAgain(request) ?? wanted
@@ -64,32 +59,30 @@ struct Rotation {
                 if progress.isStored { return (status, progress) }
                 lacking = "this node has not written its file" + (progress.trouble.map { ": \($0)" } ?? "")
             }
+            return nil
         }
+        if let outcome { return outcome }
         throw Failure(
             poller.codeWhenLate,
-            "not done within \(Self.timeout / 1_000_000_000) s, and the cluster keeps trying: \(lacking)")
+            "not done within \(Self.timeout.components.seconds) s, and the cluster keeps trying: \(lacking)")
     }
 
     /// - Returns: the version of the document that holds the rotation.
     private func submit(_ request: [String: String]) throws(Failure) -> Version {
-        for _ in 1..<Self.attempts {
-            let (code, accepted) = conversation.askForChange(request, willRetry: true)
+        for attempt in 1...Self.attempts {
+            let (code, accepted) = conversation.askForChange(request, willRetry: attempt < Self.attempts)
             if let version = accepted?.answer.document { return version }
             guard code == .tryAgain else { throw Failure(code == .done ? .refused : code, nil) }
-            BootClock.sleep(nanoseconds: Self.retryInterval)
+            Deadline.pause(Self.retryInterval)
         }
-        let (code, accepted) = conversation.askForChange(request)
-        guard let version = accepted?.answer.document else {
-            throw Failure(code == .done ? .refused : code, nil)
-        }
-        return version
+        throw Failure(.tryAgain, nil)
     }
 
     /// - Returns: nil when the new leader can't take it yet.
     private func submitAgain(_ request: [String: String]) throws(Failure) -> Version? {
         let (code, accepted) = conversation.askForChange(request, willRetry: true)
         if code == .refused { throw Failure(code, nil) }
-        if accepted == nil { BootClock.sleep(nanoseconds: Self.retryInterval) }
+        if accepted == nil { Deadline.pause(Self.retryInterval) }
         return accepted?.answer.document
     }
 }

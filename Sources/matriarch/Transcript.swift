@@ -34,6 +34,15 @@ enum Transcript {
     }
 }
 
+/// Prints why a command fails, and returns its exit code.
+func fail(_ code: ExitCode, _ reason: String) -> ExitCode {
+    warn(reason)
+    return code
+}
+
+/// Prints an error after which the command goes on, or ends in its own way.
+func warn(_ reason: String) { Transcript.complain("matriarch: \(reason)\n") }
+
 /// What `--json` prints for a refusal or a failure: the keys of a `CommandAnswer`, and the exit code.
 struct CommandFailure: Encodable {
     private let verdict: CommandAnswer.Verdict

@@ -66,7 +66,7 @@ extension RealPostgres {
             try herd.destroy()
         }
 
-        /// The steps of docs/operate/release.md.
+        /// The steps of docs/operate/move-out.md.
         ///
         /// - Parameter former: Patroni's last leader, whose name `patronictl` asks for until its key expires.
         /// - Returns: the leader's place.

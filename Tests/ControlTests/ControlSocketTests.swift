@@ -102,7 +102,7 @@ struct ControlSocketTests {
     @Test func anAgentThatSaysNothingIsGivenUp() throws {
         let agent = try TestAgent { _, _, _, _, _ in }
         let error = #expect(throws: ControlClient.Failure.self) {
-            try agent.client.run(ControlRequest(command: "status"), silence: 300_000_000) { _ in }
+            try agent.client.run(ControlRequest(command: "status"), silence: .milliseconds(300)) { _ in }
         }
         #expect(error?.exitCode == .tryAgain)
         // The agent learns that nobody waits any more.

@@ -19,8 +19,7 @@ import Testing
     }
 
     @Test func anAnswerThatCantBeReadIsAFinding() {
-        let answer = PeerQuestions.Answer(member: MemberID("pg2"), text: "[{", arrivedAt: 0, took: 0)
-        let findings = Doctor.findings(in: [answer], silent: ["pg3"])
+        let findings = Doctor.findings(in: .init(silent: ["pg3"], unreadable: ["pg2"]))
         #expect(findings.map(\.node) == ["pg3", "pg2"] && findings.allSatisfy(\.needsHands))
     }
 
@@ -94,10 +93,12 @@ import Testing
     /// The answer was a minute on its way back, which is nobody's wrong clock.
     @Test(arguments: [(Int64(30_000), "ahead of pg1"), (-30_000, "behind pg1")])
     func aClockThatIsOffIsNamed(_ offset: Int64, _ words: String) {
-        let answer = PeerQuestions.Answer(
-            member: "pg2", text: "{\"milliseconds\":\(ClockReading().milliseconds - 60_000 + offset)}",
-            arrivedAt: BootClock.now(), took: 120_000_000_000)
-        let finding = Doctor.clockFindings([answer], beside: "pg1").first
+        var clock = ClockReading()
+        clock.milliseconds += offset - 60_000
+        let answers = PeerQuestions.Answers(all: [
+            .init(member: "pg2", value: clock, arrivedAt: BootClock.now(), took: 120_000_000_000)
+        ])
+        let finding = Doctor.clockFindings(answers, beside: "pg1").first
         #expect(finding?.node == "pg2" && finding?.text.contains(words) == true)
     }
 

@@ -93,6 +93,10 @@ import Testing
         for setting in Setting.all { #expect(settings.contains("\\fB\(setting.key)\\fP"), "\(setting.key)") }
     }
 
+    @Test func theCommandReferenceIsCurrent() throws {
+        try expectSnapshot(HelpText.reference, at: "../../docs/operate/commands.md")
+    }
+
     /// A line of text that begins with a dot would be taken for a request and vanish.
     @Test(arguments: [GeneratedText.matriarchPage, .matriarchdPage, .settingsPage])
     func nothingOnAPageIsTakenForARequest(_ page: GeneratedText) {

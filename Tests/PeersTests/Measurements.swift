@@ -6,7 +6,7 @@ import Testing
 
 @testable import Peers
 
-/// Figures for docs/internals/peers.md: MATRIARCH_MEASURE=1 swift test -c release --filter PeersMeasurements
+/// Figures for benchmarks/README.md: MATRIARCH_MEASURE=1 swift test -c release --filter PeersMeasurements
 /// -Xswiftc -enable-testing
 @Suite(
     .serialized,

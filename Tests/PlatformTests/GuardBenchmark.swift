@@ -6,7 +6,7 @@ import Testing
 
 /// How late the guard wakes, and how long a kill takes until its proof.
 ///
-/// Figures, not a test: `benchmarks/guard.sh` runs it, and docs/internals/guard.md keeps what came out.
+/// Figures, not a test: `benchmarks/guard.sh` runs it.
 @Suite(
     .requiresPostgres, .serialized,
     .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_BENCH"] != nil, "run benchmarks/guard.sh"))

@@ -8,7 +8,7 @@ import Testing
 
 @testable import Postgres
 
-/// Whose acknowledgement commits wait for, on real Postgres (docs/internals/postgres.md: Synchronous
+/// Whose acknowledgement commits wait for, on real Postgres (docs/internals/durability.md: Synchronous
 /// commits).
 @Suite(.serialized) struct SynchronousTests {
     @Test(.requiresPostgres) func onceSecuredNoCommitGoesAloneHoweverBusyTheCheckpointerIs() async {

@@ -2,6 +2,8 @@ import Supervision
 import TestSupport
 import Testing
 
+@testable import matriarchd
+
 /// What a release told its peers and wrote to disk is read whole, and written again with nothing gone. So
 /// nodes can be upgraded one by one, and taken back.
 @Suite struct FormatTests {
@@ -30,6 +32,14 @@ import Testing
         let values = try recorded.flatMap { try newest.lines(of: "formats/" + $0.file).map($0.decode) }
         let lines = new.map(\.file) + Gaps(in: values).lines
         try expectSnapshot(lines.map { $0 + "\n" }.joined(), at: "Recorded/unreleased.txt")
+    }
+
+    @Test func whatAgentsAskEachOtherIsAFormat() {
+        let known = Format.all.map { String(reflecting: $0.type) } + ["Swift.String"]
+        for type in PeerRequests.all.flatMap(\.types) {
+            let element = String(reflecting: type).replacing(#/Swift\.(Array|Optional)<|>/#, with: "")
+            #expect(known.contains(element), "add \(element) to Format.all")
+        }
     }
 
     @Test func aFieldThatIsReadAsNilIsALoss() throws {

@@ -64,7 +64,7 @@ extension Surface {
     }
 
     static var peerQuestions: [String] {
-        TypeFacts.cases(of: PeerQuestions.Question.self).map { "peer-question \($0.rawValue)" }
+        PeerRequests.all.map { "peer-question \($0.name)" }
     }
 
     /// What a real hook is called with.

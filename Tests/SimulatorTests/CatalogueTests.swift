@@ -4,7 +4,7 @@ import Testing
 
 @testable import Simulator
 
-/// Stories from the catalogues of failures and from the suites of others (docs/internals/safety.md) that
+/// Stories from the catalogues of failures and from the suites of others (Scenarios.md) that
 /// no other test here tells.
 @Suite("Catalogue")
 struct CatalogueTests {

@@ -48,8 +48,10 @@ public struct ManualPage: Sendable {
     }
 
     public static func all() throws -> [ManualPage] {
-        let below = ["docs", "benchmarks"].flatMap { SourceTree.files(below: $0) }
-        return try (["README.md"] + below).filter { $0.hasSuffix(".md") }.map { try ManualPage($0) }
+        let below = ["docs", "benchmarks", "Tests/SimulatorTests"].flatMap { SourceTree.files(below: $0) }
+        return try (["README.md", "CHANGELOG.md", "SECURITY.md"] + below).filter { $0.hasSuffix(".md") }.map {
+            try ManualPage($0)
+        }
     }
 
     /// Every line of a block and every quotation that begins with one of these programs, as words: without

@@ -49,6 +49,28 @@ import Testing
         Ban(#"\bTask\.sleep\b|\b(u|nano)?sleep\("#, use: "waitUntil(…), which fails with a description")
     ]
 
+    /// Jobs that have one implementation, each with the files that may hold it.
+    static let once: [(ban: Ban, places: [String])] = [
+        (Ban(#"\bset(e|re)?uid\(|/setpriv"#, use: "ServiceUser"), ["Platform/ServiceUser.swift"]),
+        (Ban(#"[/"]postmaster\.pid""#, use: "PostmasterFile"), ["Platform/PostmasterFile.swift"]),
+        (Ban(#""include_dir""#, use: "SettingInclude"), ["Config/", "Access/AccessFile.swift"]),
+        (Ban(#"defer \{ \w+\.stop\(join: false\)"#, use: "BackgroundJob"), []),
+        (Ban(#"kill\(-"#, use: "ChildProcess.stop"), ["Platform/"]),
+        (Ban(#""'\\\\''""#, use: "shellQuoted"), ["Platform/Text.swift"]),
+    ]
+
+    @Test func eachJobHasOneImplementation() throws {
+        let files = SourceFile.swift(in: "Sources")
+        for (ban, places) in Self.once {
+            let pattern = try Regex(ban.pattern)
+            for file in files where !places.contains(where: file.path.contains) {
+                #expect(!file.text.contains(pattern), "\(file.path): use \(ban.instead)")
+            }
+        }
+        let commands = files.filter { $0.path.contains(#/^Sources\/matriarch\/|Handler\.swift$/#) }
+        expectNone(try Self.findings(of: [Ban(#"JSON(En|De)coder\("#, use: "JSON")], in: commands))
+    }
+
     static func findings(of bans: [Ban], in files: [SourceFile]) throws -> [String] {
         try bans.flatMap { ban in
             let pattern = try LinePattern(ban.pattern)

@@ -42,8 +42,10 @@ struct SourceFile: Sendable, CustomStringConvertible {
 
     /// All Markdown files of the tree.
     static func documents() -> [SourceFile] {
-        let below = ["docs", "benchmarks"].flatMap { SourceTree.files(below: $0) }
-        return (["README.md", "CONTRIBUTING.md"] + below).filter { $0.hasSuffix(".md") }.compactMap(read)
+        let below = ["docs", "benchmarks", "Tests/SimulatorTests"].flatMap { SourceTree.files(below: $0) }
+        return (["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + below).filter {
+            $0.hasSuffix(".md")
+        }.compactMap(read)
     }
 
     private static func read(_ path: String) -> SourceFile? {

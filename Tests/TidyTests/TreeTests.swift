@@ -102,7 +102,7 @@ import Testing
 
     /// The code says why by citing the protocol's sections by title; a title that is gone explains nothing.
     @Test func citedSectionsOfTheProtocolExist() throws {
-        let pages = SourceFile.documents().filter { $0.path.hasPrefix("docs/internals/protocol") }
+        let pages = SourceFile.documents().filter { $0.path.hasPrefix("docs/internals/") }
         let titles = pages.flatMap { page in
             page.textLines.filter { $0.hasPrefix("#") }.map { String($0.drop { $0 == "#" || $0 == " " }) }
         }

@@ -174,7 +174,7 @@ struct ListLoad: Load {
 /// Batches with a savepoint for each row, open for a while: all of one is there, or nothing.
 ///
 /// More than 64 savepoints, and records longer than what is sent at once, are where standbys that start have
-/// a hard time (docs/internals/postgres.md: Timelines).
+/// a hard time (docs/internals/wal.md: Timelines).
 struct BatchLoad: Load {
     private static let parts = 80
     private static let longest = Duration.seconds(1)

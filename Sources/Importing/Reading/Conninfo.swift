@@ -1,3 +1,5 @@
+internal import Config
+
 /// A connection string of libpq, as keywords or as a URI. libpq's own parser quotes the string, and so its
 /// password, in its errors.
 struct Conninfo {

@@ -23,8 +23,4 @@ extension StringProtocol {
             $0.isUnprintable ? "\\u{\(String($0.value, radix: 16, uppercase: true))}" : String($0)
         }.joined()
     }
-
-    var trimmed: String {
-        String(drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
-    }
 }

@@ -1,3 +1,5 @@
+internal import Config
+
 /// A YAML document with its aliases and merge keys resolved. Scalars mean what they mean to PyYAML, with
 /// which Patroni reads them: YAML 1.1, where `on` is true and `010` is 8.
 enum YAML: Equatable {

@@ -18,10 +18,7 @@ struct TrialServer {
     }
 
     /// Each message begins with the kind of its process and its SQLSTATE, and none goes to the server log.
-    static let logging = [
-        ("logging_collector", "off"), ("log_destination", "stderr"), ("log_line_prefix", "%b %e "),
-        ("log_min_messages", "warning"), ("log_error_verbosity", "default"), ("lc_messages", "C"),
-    ]
+    static let logging = PrivateServer.messages + [("log_line_prefix", "%b %e ")]
     /// The trial server takes little memory, and starts no worker of an extension.
     static let smallness = [
         ("shared_buffers", "1MB"), ("wal_buffers", "64kB"), ("huge_pages", "off"),
@@ -32,11 +29,6 @@ struct TrialServer {
     private static let isolation = [
         ("listen_addresses", ""), ("unix_socket_directories", "."), ("fsync", "off"),
     ]
-
-    /// The trial server must not speak to systemd in the agent's name.
-    static var environment: [String: String] {
-        PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
-    }
 
     init(_ instance: PostgresInstance, within time: Duration = .seconds(8)) {
         (self.instance, deadline) = (instance, Deadline.after(time))
@@ -81,8 +73,7 @@ struct TrialServer {
     /// The arguments of a trial server. Of two settings of one name the later one wins.
     func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
         let place = [("data_directory", directory), ("external_pid_file", directory + "/external.pid")]
-        // PostgreSQL 14 empties this directory at a start.
-        let statistics = instance.version.major < 15 ? [("stats_temp_directory", "pg_stat_tmp")] : []
+        let statistics = PrivateServer.ownStatistics(on: instance.version)
         return ["-D", directory]
             + ManagedSettings.asArguments(Self.logging + Self.isolation + settings + place + statistics)
     }
@@ -92,11 +83,8 @@ struct TrialServer {
     /// - Parameter visit: runs while the server is up. It refuses every login with `cannotConnectNow`.
     func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws -> Run {
         if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "the trial server") }
-        let server = try ChildProcess.spawn(
-            executable: instance.program("postgres"),
-            arguments: arguments(in: directory, Self.smallness + settings), environment: Self.environment,
-            standardOutput: .capture(limit: 1 << 10), standardError: .capture(limit: 1 << 20),
-            deathSignal: SIGQUIT)
+        let server = try PrivateServer.start(
+            instance, arguments(in: directory, Self.smallness + settings), keeping: 1 << 20)
         func isUp() -> Bool {
             server.captured(.error).split(separator: "\n").contains { $0.hasPrefix("startup ") }
         }
@@ -107,12 +95,7 @@ struct TrialServer {
         let cameUp = isUp()
         if exit == nil {
             if cameUp { visit() }
-            // After this signal the postmaster still removes its shared memory.
-            try server.signal(SIGQUIT)
-            if server.wait(until: Deadline.after(.seconds(cameUp ? 6 : 1))) == nil {
-                if kill(-server.pid, SIGKILL) != 0 { try server.signal(SIGKILL) }
-                _ = server.wait()
-            }
+            if try server.stop(by: SIGQUIT, within: .seconds(cameUp ? 6 : 1)) == nil { try server.stop() }
             guard cameUp else { throw PostgresError(.timedOut, "the trial server") }
         }
         return Run(serverLog: server.captured(.error), failure: cameUp ? nil : exit)

@@ -39,10 +39,8 @@ public struct PgBackRest: Sendable {
     var shellCommand: String { shellWords.replacing("%", with: "%%") }
 
     var shellWords: String {
-        "/usr/bin/env -i " + ([program] + commonArguments).map(Self.quoted).joined(separator: " ")
+        "/usr/bin/env -i " + ([program] + commonArguments).map(\.shellQuoted).joined(separator: " ")
     }
-
-    static func quoted(_ word: String) -> String { "'" + word.replacing("'", with: "'\\''") + "'" }
 
     var archiveCommand: String { PushScript(self).archiveCommand }
 
@@ -146,41 +144,31 @@ public struct PgBackRest: Sendable {
     ) throws(BackupError) -> String {
         // `version` refuses all options.
         let words = arguments == ["version"] ? arguments : commonArguments + arguments
-        let child: ChildProcess
+        let isBulk = arguments.contains("backup") || arguments.contains("restore")
+        let deadline = limit.map(Deadline.after) ?? .max
+        let (child, exit): (ChildProcess, ChildProcess.Exit?)
         do {
             child = try ChildProcess.spawn(
                 executable: program, arguments: words,
                 environment: environment, workingDirectory: "/",
                 standardOutput: .capture(limit: onLine == nil ? Self.mostOutput : 1 << 16),
                 standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)
-        } catch { throw BackupError("pgBackRest can't be run: \(error)") }
-        let isBulk = arguments.contains("backup") || arguments.contains("restore")
-        Self.lower(child, isBulk: isBulk)
-        let deadline = limit.map(Deadline.after) ?? .max
-        var pending: [UInt8] = []
-        let split: (ChildProcess.Stream, ArraySlice<UInt8>) -> Void = { stream, bytes in
-            guard stream == .output, let onLine else { return }
-            let lines = (pending + bytes).split(
-                separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-            pending = Array(lines.last ?? [])
-            for line in lines.dropLast() { onLine(String(decoding: line, as: UTF8.self)) }
-        }
-        while true {
-            if let exit = child.wait(until: Deadline.after(.milliseconds(100)), onOutput: split) {
-                if exit.isSuccess { return child.captured(.output) }
-                let error = child.captured(.error)
-                let said = error.contains("ERROR:") ? error : error + "\n" + child.captured(.output)
-                let failure = BackupError(exit, said: withoutSecrets(said))
-                let log = isBulk ? instance.keepLog(of: "pgbackrest", withoutSecrets(said)) : ""
-                throw BackupError(failure.description + log, status: failure.status)
+            Self.lower(child, isBulk: isBulk)
+            var splitter = LineSplitter()
+            exit = try child.finish(until: deadline, isWanted: isWanted) { stream, piece in
+                if stream == .output, let onLine { splitter.lines(after: piece).forEach(onLine) }
             }
-            let isLate = Deadline.isPast(deadline)
-            guard isLate || !isWanted() else { continue }
-            // With its workers.
-            kill(-child.pid, SIGKILL)
-            _ = child.wait()
-            throw BackupError(isLate ? "pgBackRest did not end in time" : "pgBackRest was stopped")
+        } catch { throw BackupError("pgBackRest can't be run: \(error)") }
+        guard let exit else {
+            throw BackupError(
+                "pgBackRest " + (Deadline.isPast(deadline) ? "did not end in time" : "was stopped"))
         }
+        if exit.isSuccess { return child.captured(.output) }
+        let error = child.captured(.error)
+        let said = withoutSecrets(error.contains("ERROR:") ? error : error + "\n" + child.captured(.output))
+        let failure = BackupError(exit, said: said)
+        let log = isBulk ? instance.keepLog(of: "pgbackrest", said) : ""
+        throw BackupError(failure.description + log, status: failure.status)
     }
 
     /// Takes away the agent's protection from the OOM killer, and lets Postgres go before bulk work. Workers

@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 
 /// The script that is Postgres' `archive_command` while the cluster has a repository
-/// (docs/internals/backup.md: Pushing WAL).
+/// (docs/internals/archive.md: Pushing WAL).
 ///
 /// It pushes a lone segment directly, and a queue in parallel by pgBackRest's asynchronous mode. Either way
 /// it succeeds only for a segment that is in the repository.
@@ -19,7 +19,7 @@ struct PushScript {
     }
 
     var archiveCommand: String {
-        "/bin/sh \(PgBackRest.quoted(path).replacing("%", with: "%%")) archive-push %p"
+        "/bin/sh \(path.shellQuoted.replacing("%", with: "%%")) archive-push %p"
     }
 
     /// While the asynchronous process holds its lock it may be at the same file, so no push is direct.
@@ -32,12 +32,12 @@ struct PushScript {
             file=$2 mode=--no-archive-async
             set -- pg_wal/archive_status/*.ready
             test $# -gt 1 && mode=--archive-async
-            set -- \(PgBackRest.quoted(tool.directory))/*-archive*.lock
+            set -- \(tool.directory.shellQuoted)/*-archive*.lock
             test -e "$1" && mode=--archive-async
             said=$(run $mode archive-push "$file" 2>&1)
             status=$?
             test -z "$said" || printf '%s\\n' "$said" >&2
-            test $status = 0 || printf '%s\\n' "$said" >\(PgBackRest.quoted(logFile))
+            test $status = 0 || printf '%s\\n' "$said" >\(logFile.shellQuoted)
             exit $status
 
             """

@@ -47,7 +47,7 @@ struct RepositoryDirectory {
         do {
             for part in chain where !Files.exists(part) { try Files.makeDirectory(part, mode: 0o750) }
         } catch {
-            let quoted = "'" + path.replacing("'", with: "'\\''") + "'"
+            let quoted = path.shellQuoted
             throw BackupError(
                 "the agent's user can't create the directory (\(error.reason)); run there as root: "
                     + "install -d -m 750 -o \(geteuid()) -g \(getegid()) \(quoted)")

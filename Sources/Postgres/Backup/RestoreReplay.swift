@@ -21,7 +21,7 @@ struct RestoreReplay {
 
     /// What the server log has said so far.
     struct ServerLog {
-        private var pending: [UInt8] = []
+        private var splitter = LineSplitter()
         /// Its end.
         private(set) var bytes: [UInt8] = []
         /// The errors of Postgres and of pgBackRest, with their details; the newest last.
@@ -36,10 +36,7 @@ struct RestoreReplay {
         mutating func take(_ bytes: ArraySlice<UInt8>) {
             self.bytes += bytes
             if self.bytes.count > 2 * mostLogBytes { self.bytes.removeFirst(self.bytes.count - mostLogBytes) }
-            let lines = (pending + bytes).split(
-                separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-            pending = Array((lines.last ?? []).prefix(1 << 16))
-            for line in lines.dropLast() { take(line: String(decoding: line, as: UTF8.self)) }
+            for line in splitter.lines(after: bytes) { take(line: line) }
         }
 
         func says(_ words: String) -> Bool { errors.contains { $0.contains(words) } }
@@ -102,22 +99,14 @@ struct RestoreReplay {
     private func replay(
         _ control: ControlData, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws -> (ServerLog, ChildProcess.Exit?) {
-        let server = try ChildProcess.spawn(
-            executable: instance.program("postgres"),
-            arguments: ["-D", instance.dataDirectory] + ManagedSettings.asArguments(settings(control)),
-            environment: RestoredCopy.environment, workingDirectory: "/", standardOutput: .discard,
-            standardError: .capture(limit: 1 << 12), deathSignal: SIGQUIT)
+        let arguments = ["-D", instance.dataDirectory] + ManagedSettings.asArguments(settings(control))
+        let server = try PrivateServer.start(instance, arguments, keeping: 1 << 12)
         var (log, isStopping) = (ServerLog(), false)
-        while true {
-            let exit = server.wait(until: Deadline.after(.milliseconds(50))) { log.take($1) }
-            if let exit { return (log, isStopping && exit.isSuccess ? nil : exit) }
-            guard isWanted() else {
-                // The postmaster kills the children that do not obey within seconds.
-                try server.signal(SIGQUIT)
-                _ = server.wait()
-                throw BackupError("the restore was stopped")
-            }
-            if !isStopping, isOpen(server.pid) {
+        // After SIGQUIT the postmaster kills the children that do not obey within seconds.
+        let exit = try server.finish(every: .milliseconds(50), stopping: (SIGQUIT, nil)) {
+            // With `hot_standby` off, Postgres is ready only after the promotion.
+            let file = PostmasterFile(in: instance.dataDirectory)
+            if !isStopping, file?.pid == server.pid, file?.isReady == true {
                 try server.signal(SIGINT)
                 isStopping = true
             }
@@ -126,13 +115,12 @@ struct RestoreReplay {
                 RestoreProgress(
                     phase: .replaying, bytes: plan.start.behind(reached),
                     totalBytes: plan.start.behind(plan.end)))
+            return isWanted()
+        } onOutput: {
+            log.take($1)
         }
-    }
-
-    /// With `hot_standby` off, postmaster.pid says "ready" only after the promotion.
-    private func isOpen(_ pid: Int32) -> Bool {
-        let lines = (try? Files.readText(instance.data("postmaster.pid")))?.split(separator: "\n") ?? []
-        return lines.first == "\(pid)" && lines.last?.hasPrefix("ready") == true
+        guard let exit else { throw BackupError("the restore was stopped") }
+        return (log, isStopping && exit.isSuccess ? nil : exit)
     }
 
     private static func start(ofSegment name: String, _ control: ControlData) -> LSN? {
@@ -170,7 +158,6 @@ struct RestoreReplay {
             ("shared_buffers", isTest ? "32MB" : "128MB"), ("fsync", isTest ? "off" : "on"),
             ("max_wal_size", "\(max(512, (control.segmentBytes >> 20) * 2))MB"), ("wal_keep_size", "0"),
             ("autovacuum", "off"), ("restart_after_crash", "off"), ("log_line_prefix", ""),
-            ("lc_messages", "C"), ("log_min_messages", "warning"), ("log_error_verbosity", "default"),
             ("log_timezone", "UTC"), ("recovery_min_apply_delay", "0"), ("archive_cleanup_command", ""),
             ("recovery_end_command", ""), ("restore_command", restoreCommand(control)),
             ("recovery_target_action", "promote"),
@@ -178,12 +165,12 @@ struct RestoreReplay {
             ("recovery_target_timeline", plan.timeline <= control.timeline ? "current" : "\(plan.timeline)"),
         ]
         let reserved = instance.version.major >= 16 ? [("reserved_connections", "0")] : []
-        return RestoredCopy(instance).isolation + own + reserved + target
+        return RestoredCopy(instance).isolation + PrivateServer.messages + own + reserved + target
     }
 
     /// Postgres refuses even an empty target after another one, so ours comes last.
     private var target: [(String, String)] {
-        let none = ["", "_name", "_xid", "_time", "_lsn"].map { ("recovery_target" + $0, "") }
+        let none = PrivateServer.noRecoveryTarget
         return switch plan.goal {
         case .time(let time):
             none + [("recovery_target_inclusive", "on"), ("recovery_target_time", "\(time)")]
@@ -202,8 +189,8 @@ struct RestoreReplay {
             bound = #"name=%f; test "${name#????????}" '>' \#(last.suffix(16)) && exit 1; "#
         }
         let changed = RestoreTablespaces.changedSegments + "/%f"
-        let path = instance.dataDirectory.replacing("'", with: "'\\''").replacing("%", with: "%%")
+        let path = "--pg1-path=\(instance.dataDirectory)".shellQuoted.replacing("%", with: "%%")
         return bound + "if test -f \(changed); then cp \(changed) %p; else exec \(restore.tool.shellCommand) "
-            + "'--pg1-path=\(path)' archive-get %f %p; fi"
+            + "\(path) archive-get %f %p; fi"
     }
 }

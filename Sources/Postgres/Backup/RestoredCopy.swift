@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// A restored data directory as a plain Postgres beside the cluster. Its own files keep it apart from the
@@ -7,11 +8,6 @@ public struct RestoredCopy {
 
     init(_ instance: PostgresInstance) { self.instance = instance }
     public init(of restore: Restore) { instance = restore.instance }
-
-    /// It must not speak to systemd in the agent's name.
-    static var environment: [String: String] {
-        PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
-    }
 
     var isolation: [(String, String)] {
         let always = [
@@ -26,8 +22,7 @@ public struct RestoredCopy {
         ]
         // Subscriptions that are newer than the backup need a place for their progress.
         let origins = instance.version.major < 18 ? "max_replication_slots" : "max_active_replication_origins"
-        return always + [(origins, "1000")]
-            + (instance.version.major == 14 ? [("stats_temp_directory", "pg_stat_tmp")] : [])
+        return always + [(origins, "1000")] + PrivateServer.ownStatistics(on: instance.version)
     }
 
     public var logFile: String { instance.data("server.log") }
@@ -58,7 +53,7 @@ public struct RestoredCopy {
             hba, "local all all trust\nhost all all 127.0.0.1/32 md5\n")
         try Files.replace(instance.data("pg_ident.conf"), "")
         try write(
-            isolation + (try paths()) + [
+            isolation + paths() + [
                 ("listen_addresses", "127.0.0.1"), ("port", String(port)),
                 ("unix_socket_directories", socketDirectory.map { "\"\($0)\"" } ?? ""),
                 ("unix_socket_permissions", "0700"),
@@ -66,7 +61,7 @@ public struct RestoredCopy {
         // The errors of an earlier attempt must not be taken for this one's.
         try Files.replace(logFile, "")
         // pg_ctl hands its arguments to a shell, and keeps them for a restart.
-        let environment = Self.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
+        let environment = PrivateServer.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
         let starter = try ChildProcess.spawn(
             executable: controlProgram,
             arguments: ["start", "-s", "-t", "600", "-l", "server.log"],
@@ -79,15 +74,14 @@ public struct RestoredCopy {
     }
 
     /// Overrides the paths that postgresql.conf names. Otherwise the directory may be moved.
-    private func paths() throws -> [(String, String)] {
-        let lines = try Files.readText(instance.data("postgresql.conf"), limit: 16 << 20).lowercased()
-            .split(whereSeparator: \.isNewline).map { $0.drop(while: \.isWhitespace) }
+    private func paths() -> [(String, String)] {
+        let named = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         let own = [
             ("data_directory", instance.dataDirectory), ("hba_file", instance.data("pg_hba.conf")),
             ("ident_file", instance.data("pg_ident.conf")),
             ("external_pid_file", instance.data("server.pid")),
         ]
-        return own.filter { key, _ in lines.contains { $0.hasPrefix(key) } }
+        return own.filter { key, _ in named[key] != nil }
     }
 
     public func stop() throws {

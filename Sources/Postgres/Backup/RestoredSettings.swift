@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// Makes the settings of a backup fit the machine and the moment that it is restored on. Each change is told.
@@ -17,7 +18,8 @@ struct RestoredSettings {
         while next < found.count {
             let (path, lines) = (found[next], (try? SettingLine.all(in: found[next])) ?? [])
             // An include that can't be read is dealt with by `fit`.
-            let included = lines.flatMap { (try? $0.includedFiles(beside: path)) ?? [] }.map(Restore.resolved)
+            let included = lines.flatMap { (try? SettingInclude($0, in: path)?.files()) ?? [] }.map(
+                Restore.resolved)
             for file in included where Files.kind(of: file) != nil && !found.contains(file) {
                 if file.hasPrefix(instance.dataDirectory + "/") { found.append(file) }
             }
@@ -45,9 +47,10 @@ struct RestoredSettings {
     func fit() throws -> [String] {
         var notes: [String] = []
         try rewrite { line, file in
-            let place = line.value.hasPrefix("/") ? line.value : "\(Files.directory(of: file))/\(line.value)"
-            guard ["include", "include_dir"].contains(line.name), !Files.exists(place) else { return line }
-            notes.append("\(place) is not on this machine, so its settings are left out")
+            guard let include = SettingInclude(line, in: file), include.kind != .optionalFile,
+                !Files.exists(include.path)
+            else { return line }
+            notes.append("\(include.path) is not on this machine, so its settings are left out")
             return line.commentedOut
         }
         let libraries = Libraries(instance, path: try values()["dynamic_library_path"])
@@ -73,7 +76,7 @@ struct RestoredSettings {
         let place = ["-D", instance.dataDirectory, "-c", "data_directory=\(instance.dataDirectory)"]
         let (exit, _, said) = try ChildProcess.run(
             instance.program("postgres"), place + ["-c", "lc_messages=C", "-C", "port"],
-            environment: RestoredCopy.environment, until: Deadline.after(.seconds(30)))
+            environment: PrivateServer.environment, until: Deadline.after(.seconds(30)))
         return exit.isSuccess ? [] : Set(said.matches(of: #/parameter "([^"]+)"/#).map { $0.1.lowercased() })
     }
 

@@ -1,3 +1,4 @@
+internal import Config
 internal import Glibc
 internal import Platform
 internal import Supervision
@@ -49,7 +50,7 @@ struct DryStart {
             server.instance.data("postgresql.conf"), server.instance.data("postgresql.auto.conf")
         )
         // Where a file can't be read, the trial server says why.
-        let lines = try? SettingLine.flattened(SettingLine.all(in: path), of: path) { file in
+        let lines = try? SettingLine.flattened(SettingLine.all(in: path), of: path) { (file: String) in
             let isShared = file.hasSuffix("/" + ClusterSettingsFile.name)
             return try SettingLine.all(in: file).commentingOut(isShared ? Set(change.reset) : [])
         }
@@ -131,8 +132,8 @@ struct DryStart {
             return value.isEmpty ? nil : SettingLine(name, absolute(value))
         }
         if let command = values["ssl_passphrase_command"], !command.isEmpty {
-            let place = instance.dataDirectory.replacing("'", with: "'\\''").replacing("%", with: "%%")
-            lines.append(SettingLine("ssl_passphrase_command", "cd '\(place)'; \(command)"))
+            let place = instance.dataDirectory.shellQuoted.replacing("%", with: "%%")
+            lines.append(SettingLine("ssl_passphrase_command", "cd \(place); \(command)"))
         }
         let archiver = change.touches("archive_library") ? values["archive_library"] : nil
         let libraries = [values["shared_preload_libraries"], archiver].flatMap {
@@ -174,7 +175,7 @@ struct DryStart {
         let (exit, output, error) = try ChildProcess.run(
             instance.program("postgres"),
             server.arguments(in: directory, settings) + ["-C", "shared_memory_size"],
-            environment: TrialServer.environment, until: server.deadline)
+            environment: PrivateServer.environment, until: server.deadline)
         guard exit.isSuccess, let needed = Int(output.filter { !$0.isWhitespace }) else {
             if Deadline.isPast(server.deadline) { throw PostgresError(.timedOut, "the trial server") }
             return Self.reason(in: error)

@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// The values that adopted data had for managed settings, where failover works with them too. The agent uses

@@ -2,7 +2,7 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The settings that the cluster depends on (docs/internals/postgres.md). They live in a file of their own
+/// The settings that the cluster depends on (docs/internals/settings.md). They live in a file of their own
 /// that postgresql.conf includes last; what must hold before that is read is on the postmaster's command
 /// line.
 struct ManagedSettings {

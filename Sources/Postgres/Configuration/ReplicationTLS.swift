@@ -3,7 +3,7 @@ internal import Platform
 internal import Supervision
 
 /// `replication_certificates`: members show each other their agents' certificates when they stream or clone
-/// (docs/operate/certificates.md). The setting `tls` takes its place (docs/internals/tls.md).
+/// (docs/operate/certificates.md). The setting `tls` takes its place (docs/internals/security.md).
 ///
 /// Postgres and libpq get copies of the files in the runtime directory. Only validated files are copied, they
 /// get the mode that both insist on, and no base backup includes them there.

@@ -1,7 +1,7 @@
 internal import Supervision
 
 /// The two settings that durability rests on: whose acknowledgement counts, and whether a commit waits for it
-/// at all (docs/internals/postgres.md: Synchronous commits).
+/// at all (docs/internals/durability.md: Synchronous commits).
 enum SynchronousSettings {
     /// Levels of `synchronous_commit` that wait until a standby has it on disk, as files may spell them.
     private static let safeLevels = "('on', 'true', 'yes', '1', 'remote_apply')"

@@ -1,5 +1,6 @@
 internal import CPostgres
 internal import Glibc
+internal import Platform
 
 extension Session {
     /// One row of an answer, or its end. It is valid only during the call that shows it.

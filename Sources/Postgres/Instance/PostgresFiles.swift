@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 
 /// The part of a data directory that belongs to Postgres. Rewinds and clones replace this part and touch
-/// nothing else (docs/internals/data-directory.md: Whose files).
+/// nothing else (docs/internals/rejoin.md: Whose files).
 ///
 /// A `subpath` is a path within the data directory, such as "base/5"; "" is the data directory itself.
 enum PostgresFiles {
@@ -17,7 +17,7 @@ enum PostgresFiles {
     /// the programs also while there is no data.
     private static let companions = [
         "backup_label", "backup_label.old", "backup_manifest", "tablespace_map", "tablespace_map.old",
-        "postmaster.pid", "postmaster.opts", "current_logfiles", "standby.signal", "recovery.signal",
+        PostmasterFile.name, "postmaster.opts", "current_logfiles", "standby.signal", "recovery.signal",
         "promote", "matriarch.founding", "matriarch_upstream.conf", SlotRecord.fileName,
         SlotFiles.fetchedName,
     ]

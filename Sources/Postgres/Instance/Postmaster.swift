@@ -46,10 +46,7 @@ struct Postmaster {
     /// Finds the postmaster by postmaster.pid, which alone proves nothing: the PID may have passed to another
     /// process.
     static func find(_ instance: PostgresInstance) -> Postmaster? {
-        guard let text = try? Files.readText(instance.data("postmaster.pid"), limit: 4096),
-            let first = text.split(separator: "\n").first, let pid = Int32(first)
-        else { return nil }
-        return Postmaster(instance, pid: pid)
+        PostmasterFile(in: instance.dataDirectory)?.pid.flatMap { Postmaster(instance, pid: $0) }
     }
 
     /// - Returns: nil when the process does not run, or not in our data directory.
@@ -61,13 +58,7 @@ struct Postmaster {
         self.entry = entry
     }
 
-    /// Whether the last line of postmaster.pid says so (miscadmin.h: PM_STATUS_STOPPING).
-    var isStopping: Bool {
-        guard let text = try? Files.readText(instance.data("postmaster.pid"), limit: 4096) else {
-            return false
-        }
-        return text.split(separator: "\n").last?.hasPrefix("stopping") ?? false
-    }
+    var isStopping: Bool { PostmasterFile(in: instance.dataDirectory)?.isStopping == true }
 
     /// Whether SIGSTOP or a debugger has suspended the postmaster.
     var isSuspended: Bool { ["T", "t"].contains(ProcessTable.entry(entry.pid)?.state) }

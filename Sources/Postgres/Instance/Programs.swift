@@ -2,7 +2,7 @@ internal import Platform
 internal import Supervision
 
 /// The file in the state directory that names Postgres' programs after a major upgrade, so that nobody has to
-/// edit `postgres_bin_directory` (docs/internals/data-directory.md: Major upgrades).
+/// edit `postgres_bin_directory` (docs/internals/upgrade.md: Files of an upgrade).
 ///
 /// Its first line is the directory. Its second is the setting's value at that time: once the operator changes
 /// the setting, the setting counts again.

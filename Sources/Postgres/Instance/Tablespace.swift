@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// A tablespace outside the data directory (docs/internals/data-directory.md: Tablespaces).
+/// A tablespace outside the data directory (docs/internals/rejoin.md: Tablespaces).
 ///
 /// A clone is built in a directory of ours inside the tablespace and then swapped with what Postgres had
 /// there. So it needs no rights on the parent directory and no room on another disk.

@@ -1,3 +1,5 @@
+internal import Platform
+
 /// What the sessions of a Postgres that is not adopted yet tell of its manager.
 struct ManagerSessions {
     /// Each manager that is connected, and from where. The repmgrd of every standby is connected to the

@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// What Patroni and repmgr have put into the settings files, beyond the settings of replication that

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Makes a member's data directory plain (docs/internals/moving.md: Release).
+/// Makes a member's data directory plain (docs/internals/migration.md: Releasing the data).
 ///
 /// All new files are written aside before the first old one changes, so a run after a crash at any step has
 /// the same result.
@@ -109,12 +109,6 @@ public struct ReleasedData {
         try PgBackRest(instance, stanza: "").forget()
         for path in [Gate(instance: instance).serviceFile, ClientClasses.file(instance)]
         where Files.exists(path) { try Files.removeDurably(path) }
-    }
-
-    /// A text as one word of a command that an operator is to type.
-    public static func shellWord(_ text: String) -> String {
-        let isPlain = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }
-        return isPlain ? text : "'" + text.replacing("'", with: "'\\''") + "'"
     }
 
     fileprivate static func note(in directory: String) -> String { "\(directory)/\(noteName)" }

@@ -117,5 +117,5 @@ struct ReleasedFiles {
 
 extension String {
     /// The string as one word of a command that an operator is to type.
-    fileprivate var asShellWord: String { ReleasedData.shellWord(self) }
+    fileprivate var asShellWord: String { self.shellWord }
 }

@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Prepares a planned stop while clients still write (docs/internals/postgres.md: Stopping).
+/// Prepares a planned stop while clients still write (docs/internals/switchover.md: Stopping).
 struct Checkpoint {
     /// The application name of the next primary; nil when this one stays.
     let successor: String?

@@ -32,20 +32,14 @@ struct TransferProgram {
             executable: instance.program(program), arguments: arguments, environment: environment,
             standardOutput: .discard, standardError: .capture(limit: Self.captureBytes),
             deathSignal: SIGKILL)
-        var exit: ChildProcess.Exit?
         var isFarEnough = false
-        while exit == nil {
-            let interval = isDryRun ? Self.dryRunInterval : Self.pollInterval
-            exit = child.wait(until: Deadline.after(interval)) { _, piece in
-                guard let progress = Self.progress(String(decoding: piece, as: UTF8.self)) else { return }
-                if isDryRun { isFarEnough = true } else { context.tell(.copied(progress)) }
-            }
-            if exit == nil, isFarEnough || context.cancellation.isCancelled {
-                try child.signal(SIGKILL)
-                exit = child.wait()
-                try context.cancellation.check(doing)
-            }
+        let exit = try child.finish(every: isDryRun ? Self.dryRunInterval : Self.pollInterval) {
+            !isFarEnough && !context.cancellation.isCancelled
+        } onOutput: { _, piece in
+            guard let progress = Self.progress(String(decoding: piece, as: UTF8.self)) else { return }
+            if isDryRun { isFarEnough = true } else { context.tell(.copied(progress)) }
         }
+        if exit == nil { try context.cancellation.check(doing) }
         let said = child.captured(.error).split(whereSeparator: \.isNewline).map(String.init)
             .filter { !$0.contains(" kB (") }
         guard isFarEnough || exit?.isSuccess == true else {

@@ -1,3 +1,4 @@
+internal import Config
 internal import Glibc
 internal import Issuing
 internal import Platform
@@ -30,14 +31,14 @@ struct OperatorTLS {
     /// - Parameter shared: the cluster's settings; nil for those that are on disk.
     init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
         self.instance = instance
-        var values = SettingsText.values(in: instance.data("postgresql.conf"))
+        var values = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         // Debian's package sets its placeholder certificate, which no client can verify.
         if values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true {
             (values["ssl_cert_file"], values["ssl_key_file"], isPlaceholder) = (nil, nil, true)
         } else {
             isPlaceholder = false
         }
-        automatic = SettingsText.values(in: instance.data("postgresql.auto.conf"))
+        automatic = SettingLine.operatorValues(in: instance.data("postgresql.auto.conf"))
         var altered = automatic
         for name in Self.replaceable where automatic[name]?.contains("/\(TLSFiles.directoryName)/") == true {
             altered[name] = automatic["matriarch.\(name)"]
@@ -47,7 +48,7 @@ struct OperatorTLS {
     }
 
     static func shared(at instance: PostgresInstance) -> [String: String] {
-        SettingsText.values(in: instance.data(ClusterSettingsFile.name))
+        SettingLine.operatorValues(in: instance.data(ClusterSettingsFile.name))
     }
 
     private let isPlaceholder: Bool

@@ -2,7 +2,7 @@ internal import Platform
 internal import Supervision
 
 /// The files of the setting `tls`. They lie in the runtime directory, so no backup holds a key
-/// (docs/internals/tls.md).
+/// (docs/internals/security.md).
 struct TLSFiles {
     /// What the first line of the settings file records.
     struct State: Equatable {

@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 public import Supervision
 
@@ -44,7 +45,7 @@ struct TLSPlan {
     private mutating func certificate(of own: OperatorTLS, keepsLoaded: Bool) -> OperatorTLS.Pair? {
         guard own.namesCertificate else { return nil }
         do { return try own.pair() } catch {
-            let loaded = keepsLoaded ? SettingsText.values(in: files.settings) : [:]
+            let loaded = keepsLoaded ? SettingLine.operatorValues(in: files.settings) : [:]
             if let certificate = loaded["ssl_cert_file"], let key = loaded["ssl_key_file"] {
                 complaints.append("\(error). Until then Postgres keeps the certificate that it has loaded")
                 return OperatorTLS.Pair(certificate: certificate, key: key)

@@ -27,7 +27,7 @@ public struct ParcelPiece: Codable, Sendable {
 
 /// What a standby needs to arrive at the primary's new data directory without a copy of the tables: a list of
 /// the files that pg_upgrade has linked, and an archive of all others for the data directory and for each
-/// tablespace (docs/internals/data-directory.md: Major upgrades).
+/// tablespace (docs/internals/upgrade.md: Files of an upgrade).
 struct Parcel {
     let files: UpgradeFiles
     /// The new version.

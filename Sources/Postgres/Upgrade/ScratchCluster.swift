@@ -1,3 +1,4 @@
+internal import Config
 internal import Glibc
 internal import Platform
 
@@ -59,10 +60,9 @@ struct ScratchCluster {
     func running<Result>(_ work: (Session) throws -> Result) throws -> Result {
         let arguments =
             ["-D", instance.dataDirectory, "-F", "-p", String(instance.port), "-k", instance.socketDirectory]
-        let server = try instance.spawn("postgres", arguments, deathSignal: SIGQUIT)
+        let server = try PrivateServer.start(instance, arguments)
         let result = Swift.Result { try work(try awaitSession(of: server)) }
-        try server.signal(SIGINT)
-        let exit = server.wait(until: Deadline.after(Self.startTimeout))
+        let exit = try server.stop(by: SIGINT, within: Self.startTimeout)
         let value = try result.get()
         guard exit?.isSuccess == true else { throw failure(of: server, "stopping a trial server") }
         return value
@@ -153,29 +153,18 @@ extension PostgresInstance {
         _ name: String, _ arguments: [String], options: String? = nil, within limit: Duration?,
         _ cancellation: Cancellation? = nil
     ) throws -> (isSuccess: Bool, said: String) {
-        let child = try spawn(name, arguments, options: options, deathSignal: SIGKILL)
-        let deadline = limit.map(Deadline.after) ?? .max
-        while !Deadline.isPast(deadline), cancellation?.isCancelled != true {
-            guard let exit = child.wait(until: Deadline.after(.milliseconds(100))) else { continue }
-            return (exit.isSuccess, child.captured(.output) + child.captured(.error))
-        }
-        try child.signal(SIGKILL)
-        _ = child.wait(until: Deadline.after(.seconds(5)))
-        try cancellation?.check(name)
-        throw PostgresError(.timedOut, name)
-    }
-
-    fileprivate func spawn(_ name: String, _ arguments: [String], options: String? = nil, deathSignal: Int32)
-        throws -> ChildProcess
-    {
-        var environment = Self.plainEnvironment
-        // A trial server must not speak to systemd in the agent's name.
-        environment["NOTIFY_SOCKET"] = nil
+        var environment = PrivateServer.environment
         environment["PGOPTIONS"] = options
-        return try ChildProcess.spawn(
+        let child = try ChildProcess.spawn(
             executable: program(name), arguments: arguments, environment: environment,
             workingDirectory: Files.directory(of: dataDirectory),
             standardOutput: .capture(limit: 1 << 16), standardError: .capture(limit: 1 << 16),
-            deathSignal: deathSignal)
+            deathSignal: SIGKILL)
+        let exit = try child.finish(
+            until: limit.map(Deadline.after) ?? .max, stopping: (SIGKILL, .seconds(5)),
+            isWanted: { cancellation?.isCancelled != true })
+        if let exit { return (exit.isSuccess, child.captured(.output) + child.captured(.error)) }
+        try cancellation?.check(name)
+        throw PostgresError(.timedOut, name)
     }
 }

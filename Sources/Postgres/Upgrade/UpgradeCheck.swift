@@ -19,7 +19,7 @@ public struct UpgradeReport: Codable, Sendable {
 }
 
 /// Finds out whether this member could run another major version, while Postgres serves. It only reads the
-/// data (docs/internals/data-directory.md: Rehearsing a major upgrade).
+/// data (docs/internals/upgrade.md: Rehearsing a major upgrade).
 public struct UpgradeCheck: Sendable {
     public static let majors = PostgresVersion.supported
 

@@ -2,7 +2,7 @@ internal import Platform
 internal import Supervision
 
 /// The directory `<data_directory>.upgrade`, in which a member builds the data of the new major version
-/// (docs/internals/data-directory.md: Major upgrades).
+/// (docs/internals/upgrade.md: Files of an upgrade).
 struct UpgradeFiles {
     let instance: PostgresInstance
 

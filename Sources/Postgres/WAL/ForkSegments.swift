@@ -2,7 +2,7 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The files of timelines that began and ended within one segment (docs/internals/postgres.md: Timelines).
+/// The files of timelines that began and ended within one segment (docs/internals/wal.md: Timelines).
 ///
 /// A walsender reads the end of a timeline from the file of the next one (`WalSndSegmentOpen`). A server
 /// lacks that file if its promotion has renamed it to `.partial`, or if it was cloned after both forks.

@@ -4,7 +4,7 @@ internal import Platform
 internal import Supervision
 
 /// Slows a standby's attempts to get WAL while they keep failing, since Postgres logs each of them
-/// (docs/internals/postgres.md: The gate).
+/// (docs/internals/wal.md: The gate).
 struct RetryPace {
     /// After so long without WAL, so many seconds between two attempts.
     private static let steps: [(after: Duration, seconds: Int)] = [(.seconds(3), 1), (.seconds(30), 5)]

@@ -76,7 +76,7 @@ struct TimelineHistory: Hashable {
     }
 }
 
-/// The directory pg_wal, as far as timelines are concerned (docs/internals/postgres.md).
+/// The directory pg_wal, as far as timelines are concerned (docs/internals/wal.md).
 struct WALDirectory {
     let path: String
 

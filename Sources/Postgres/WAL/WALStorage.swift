@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 
 /// Where the WAL lies when that is not in the data directory: in `wal_directory`, behind a link that somebody
-/// made, or on a disk mounted at pg_wal (docs/internals/data-directory.md: WAL on a disk of its own).
+/// made, or on a disk mounted at pg_wal (docs/internals/rejoin.md: WAL on a disk of its own).
 struct WALStorage {
     let instance: PostgresInstance
 

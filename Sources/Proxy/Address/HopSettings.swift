@@ -13,7 +13,7 @@ public struct HopSettings: Hashable, Sendable {
         public init?(derivedFrom clusterKey: String) {
             let purpose = Array("matriarch proxy hop 1".utf8)
             guard let code = MessageCode.of(purpose, key: Array(clusterKey.utf8)) else { return nil }
-            hex = code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+            hex = code.hexadecimal
         }
 
         public var description: String { "(key)" }

@@ -1,7 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
-import Glibc
 import Platform
 import Postgres
 import Supervision
@@ -29,17 +27,14 @@ struct AccessCommand {
             let path = { (word: String) in word == "-" ? "/dev/stdin" : word }
             let proposal = try AccessProposal(
                 rulesPath: path(invocation["file"] ?? ""), identPath: invocation["ident"].map(path))
-            request.arguments["file"] = String(decoding: try JSONEncoder().encode(proposal), as: UTF8.self)
-        } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return .refused
-        }
+            request.arguments["file"] = try JSON.text(of: proposal)
+        } catch { return fail(.refused, "\(error)") }
         return change(Conversation(socketPath: conversation.socketPath, invocation: request))
     }
 
     private func change(_ conversation: Conversation) -> ExitCode {
         let isDryRun = invocation.has("dry-run")
-        if isDryRun || (!invocation.has("yes") && isatty(STDIN_FILENO) == 1) {
+        if isDryRun || (!invocation.has("yes") && StandardInput.isTerminal) {
             let (code, preview) = conversation.askForChange(
                 conversation.agentArguments.merging(["dry-run": "true"]) { $1 })
             guard let preview else { return code }
@@ -66,39 +61,24 @@ struct AccessCommand {
 
     // MARK: telling
 
-    /// Asks the agent. With `--json` the answer is printed as it is, and otherwise by `print`.
-    private func ask<Answer: Decodable>(print: (Answer) -> Void, _ code: (Answer) -> ExitCode) -> ExitCode {
-        let (json, ended, complaint) = conversation.answer(
-            to: invocation.entry.id, conversation.agentArguments)
-        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
-        guard let json else { return ended }
-        guard let answer = try? JSONDecoder().decode(Answer.self, from: Data(json)) else {
-            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            return .refused
-        }
-        if invocation.wantsJSON { StandardOutput.say(json: json) } else { print(answer) }
-        return code(answer)
-    }
-
     private func show() -> ExitCode {
-        ask { (listing: AccessListing) in
+        conversation.show(AccessListing.self) { listing in
             StandardOutput.say(invocation.has("maps") ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
             Transcript.complain("note: only root and the agent's user see secrets and the rules' comments\n")
-        } _: { _ in
-            .done
         }
     }
 
     private func check() -> ExitCode {
-        ask { (decision: AccessDecision) in
+        let reply = conversation.ask(nil, conversation.agentArguments, as: AccessDecision.self)
+        return reply.then { decision in
+            if invocation.wantsJSON { StandardOutput.say(json: reply.json ?? []) }
             let verdict = decision.allowed ? "allowed" : "refused"
             let place = decision.line.map { "line \($0)" } ?? "a line of the agents"
             conversation.tell(
                 decision.text.map { "\(verdict) by \(place): \($0)" } ?? "refused: no line matches")
             if let remark = decision.remark { conversation.tell(remark) }
-        } _: {
-            $0.allowed ? .done : .refused
+            return decision.allowed ? .done : .refused
         }
     }
 }

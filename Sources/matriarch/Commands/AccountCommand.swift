@@ -21,8 +21,7 @@ struct AccountCommand {
             let remedy =
                 isInUse && canForce ? "\n--force ends the sessions that are connected to the database" : ""
             let login = error.exitCode == .notPermitted ? "\n" + access.remedy : ""
-            Transcript.complain("matriarch: \(error.advice)\(remedy)\(login)\n")
-            return error.exitCode
+            return fail(error.exitCode, "\(error.advice)\(remedy)\(login)")
         }
         return .done
     }
@@ -44,7 +43,7 @@ struct AccountCommand {
     }
 
     private func show(_ header: [String], _ rows: [[String]]) {
-        for line in TextTable.lines([header] + rows) { StandardOutput.say(line + "\n") }
+        StandardOutput.say(lines: TextTable.lines([header] + rows))
     }
 
     /// Ends the role's sessions on the standbys, which dropping the role on the primary does not do.
@@ -58,8 +57,7 @@ struct AccountCommand {
             do throws(PostgresError) {
                 _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)
             } catch {
-                Transcript.complain(
-                    "matriarch: could not end the user's sessions on \(member.name): \(error.advice)\n")
+                warn("could not end the user's sessions on \(member.name): \(error.advice)")
             }
         }
     }
@@ -146,7 +144,7 @@ struct AccountCommand {
         // The question goes to stderr, because stdout has one value with `--json`.
         Transcript.complain("Database \(name) and all its data will be dropped. Type yes to go on:\n")
         if readLine() == "yes" { return true }
-        Transcript.complain("matriarch: nothing was changed; type yes, or pass --yes\n")
+        warn("nothing was changed; type yes, or pass --yes")
         return false
     }
 
@@ -169,13 +167,10 @@ struct AccountCommand {
             request.isSuperuser = invocation.has("superuser")
             let password = try perform(request).password ?? ""
             if members.isEmpty {
-                Transcript.complain(
-                    "matriarch: the agent did not list the members, so the URL names only this node\n")
+                warn("the agent did not list the members, so the URL names only this node")
             }
             if configuration.proxyPoolerPort != 0 {
-                Transcript.complain(
-                    "matriarch: proxy_port leads to a pooler: add user and database \(name) to its settings\n"
-                )
+                warn("proxy_port leads to a pooler: add user and database \(name) to its settings")
             }
             let url = ConnectionURL(
                 hosts: members.isEmpty ? [.init(address: configuration.nodeAddress)] : members,
@@ -183,7 +178,7 @@ struct AccountCommand {
                 timeout: configuration.loginTime
             ).text(format)
             tell("DATABASE_URL=\(url)", .attached(app: app, name: name, password: password, url: url))
-            Transcript.complain("matriarch: \(format.hint)\n")
+            warn("\(format.hint)")
         }
     }
 

@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Platform
 
 /// `matriarch certificate authority`.
@@ -9,22 +8,16 @@ struct CertificateCommand {
     let configuration: Configuration
 
     func run() -> ExitCode {
-        let (json, code, complaint) = conversation.answer(to: .certificateAuthority)
-        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
-        guard let json else { return code }
-        guard let answer = try? JSONDecoder().decode(AuthorityAnswer.self, from: Data(json)) else {
-            Transcript.complain("matriarch: the agent's answer can't be read\n")
-            return .refused
-        }
-        if conversation.invocation.wantsJSON {
-            StandardOutput.say(jsonOf: answer)
-        } else {
-            StandardOutput.say(answer.certificate)
-        }
-        if !answer.ownCertificates.isEmpty {
+        conversation.ask(as: AuthorityAnswer.self).then { answer in
+            if conversation.invocation.wantsJSON {
+                StandardOutput.say(jsonOf: answer)
+            } else {
+                StandardOutput.say(answer.certificate)
+            }
+            if answer.ownCertificates.isEmpty { return .done }
             let names = answer.ownCertificates.joined(separator: ", ")
             Transcript.complain("warning: Postgres on \(names) presents a certificate of another authority\n")
+            return .done
         }
-        return .done
     }
 }

@@ -5,12 +5,11 @@ import Supervision
 
 /// Submits a change that the agent accepts at once, then polls the status until it shows the change.
 struct ChangeCommand {
-    private static let pollInterval: Int64 = 200_000_000
     let conversation: Conversation
-    /// How long to watch before the rest is left to the cluster, in nanoseconds.
-    var timeout: Int64 = 60_000_000_000
+    /// How long to watch before the rest is left to the cluster.
+    private let timeout: Duration
 
-    init(_ conversation: Conversation, timeout: Int64 = 60_000_000_000) {
+    init(_ conversation: Conversation, timeout: Duration = .seconds(60)) {
         self.conversation = conversation
         self.timeout = timeout
     }
@@ -44,27 +43,18 @@ struct ChangeCommand {
 
     /// - Parameter outcome: what a status says of how the change ended; nil while it goes on.
     private func follow(_ closing: String?, _ outcome: (StatusReport) -> ExitCode?) -> ExitCode {
-        let end = BootClock.now() + timeout
-        var poller = StatusPoller(conversation)
-        var told: String?
-        while true {
-            let report = poller.poll()
-            if let report, let code = outcome(report) {
-                if code == .done, let closing { conversation.tell(closing) }
-                return code
-            }
+        var (poller, told) = (StatusPoller(conversation), String?.none)
+        let code = poller.wait(timeout, every: .milliseconds(200)) { report -> ExitCode? in
+            if let code = report.flatMap(outcome) { return code }
             if let progress = report.flatMap(progress), progress != told {
                 told = progress
                 conversation.tell(progress)
             }
-            guard BootClock.now() < end else {
-                Transcript.complain(
-                    "matriarch: not done within \(timeout / 1_000_000_000) s, and the cluster keeps trying: "
-                        + "\(told ?? "see `matriarch status`")\n")
-                return poller.codeWhenLate
-            }
-            BootClock.sleep(nanoseconds: ChangeCommand.pollInterval)
+            return nil
         }
+        if code == .done, let closing { conversation.tell(closing) }
+        let late = "not done within \(timeout.components.seconds) s, and the cluster keeps trying: "
+        return code ?? fail(poller.codeWhenLate, late + (told ?? "see `matriarch status`"))
     }
 
     /// The state of the member that the command names.

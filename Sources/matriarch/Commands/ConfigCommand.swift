@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -12,21 +11,20 @@ struct ConfigCommand {
     func change() -> ExitCode {
         let wanted: SettingsChange
         do throws(SettingsRefusal) { wanted = try SettingsChange(conversation.invocation.arguments) } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return error.exitCode
+            return fail(error.exitCode, "\(error)")
         }
         // A shorter lease takes effect only after the longer one has expired everywhere.
-        let change = ChangeCommand(conversation, timeout: 90_000_000_000)
+        let change = ChangeCommand(conversation, timeout: .seconds(90))
         var waiting: String?
         let code = change.run(closing: "The change is committed for all members", isRepeatable: true) {
             let now = Self.waiting(for: wanted, in: $0)
             if let now, now != waiting { conversation.tell(now) }
             waiting = now
             // A change of tls that waits for a member holds up no other change.
-            let others = lines().json.flatMap(Self.decoded)?.filter { $0.key != SharedSetting.tls.key }
+            let others = lines().value?.filter { $0.key != SharedSetting.tls.key }
             return now == nil && others?.allSatisfy { $0.becomes == nil } == true
         }
-        if code != .done, let waiting { Transcript.complain("matriarch: \(waiting)\n") }
+        if code != .done, let waiting { warn("\(waiting)") }
         let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
         if code == .done, !away.isEmpty, !conversation.invocation.has("no-wait") {
             conversation.tell("not in force on \(away.joined(separator: ", ")) yet, which can't be reached")
@@ -35,8 +33,7 @@ struct ConfigCommand {
     }
 
     private func pendingMembers() -> [String] {
-        var poller = StatusPoller(conversation)
-        guard let report = poller.poll() else { return [] }
+        guard let report = conversation.status() else { return [] }
         return report.members.filter { !$0.reachable && report.security?.pending.contains($0.name) == true }
             .map(\.name)
     }
@@ -58,22 +55,13 @@ struct ConfigCommand {
         return "TLS is \(security.tls.rawValue): waiting for \(names.isEmpty ? "the primary" : names)"
     }
 
-    private func lines() -> (json: [UInt8]?, code: ExitCode, complaint: String?) {
-        conversation.answer(to: .configShow)
+    private func lines() -> Conversation.Reply<[SharedSettingLine]> {
+        conversation.ask(.configShow, as: [SharedSettingLine].self)
     }
 
-    private static func decoded(_ json: [UInt8]) -> [SharedSettingLine]? {
-        try? JSONDecoder().decode([SharedSettingLine].self, from: Data(json))
-    }
+    func show() -> ExitCode { lines().then(show) }
 
-    func show() -> ExitCode {
-        let (json, code, complaint) = lines()
-        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
-        guard let json else { return code }
-        guard let lines = Self.decoded(json) else {
-            Transcript.complain("matriarch: the agent's list of settings can't be read\n")
-            return .refused
-        }
+    private func show(_ lines: [SharedSettingLine]) -> ExitCode {
         if conversation.invocation.wantsJSON {
             let shared = lines.filter { $0.origin == nil }
             StandardOutput.say(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
@@ -88,7 +76,7 @@ struct ConfigCommand {
             let remark = line.becomes.map { "becomes \($0)" } ?? line.remarks?.joined(separator: "; ")
             return [line.key, line.value + (remark.map { " (\($0))" } ?? ""), line.origin ?? "cluster"]
         }
-        for line in TextTable.lines([["KEY", "VALUE", "ORIGIN"]] + rows) { StandardOutput.say(line + "\n") }
+        StandardOutput.say(lines: TextTable.lines([["KEY", "VALUE", "ORIGIN"]] + rows))
         return .done
     }
 }

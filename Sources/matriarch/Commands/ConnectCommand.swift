@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Glibc
 import Platform
 import Postgres
@@ -25,7 +24,7 @@ struct ConnectCommand {
             access.isPrivileged && !access.namesOtherRole && arguments.user == nil && !arguments.namesServer
         let place: [String: String]
         do { place = try access.parameters } catch {
-            Transcript.complain("matriarch: \(error)\n")
+            warn("\(error)")
             return (isOurs ? runAsAgent() : nil) ?? .refused
         }
         var login = place
@@ -35,20 +34,19 @@ struct ConnectCommand {
         else { return becomePsql(at: place) }
         guard refusal.state != .cannotConnectNow else {
             // The proxy has waited for a primary already. This is psql's status for a failed connection.
-            Transcript.complain("matriarch: \(refusal.serverMessage)\n")
+            warn("\(refusal.serverMessage)")
             exit(2)
         }
-        Transcript.complain(
-            "matriarch: the login of \(configuration.operatorRole) is refused: \(refusal.serverMessage)\n")
+        warn("the login of \(configuration.operatorRole) is refused: \(refusal.serverMessage)")
         if let code = runAsAgent() { return code }
         let elsewhere = "set PGUSER to another role, or run this on the primary, where it needs no password"
         guard refusal.message.contains("authentication failed") || refusal.state == SQLState("28P01") else {
-            Transcript.complain("matriarch: \(elsewhere)\n")
+            warn("\(elsewhere)")
             return becomePsql(at: place)
         }
-        Transcript.complain(
-            "matriarch: give psql the present password, \(elsewhere). `matriarch password rotate operator` "
-                + "sets a new one\n")
+        warn(
+            "give psql the present password, \(elsewhere). `matriarch password rotate operator` "
+                + "sets a new one")
         unsetenv("PGPASSWORD")
         return becomePsql(at: place.filter { $0.key != "password" })
     }
@@ -69,8 +67,7 @@ struct ConnectCommand {
     private func becomePsql(at place: [String: String]) -> ExitCode {
         export(place)
         let error = ChildProcess.become(psql, ["psql"] + invocation.rest)
-        Transcript.complain("matriarch: could not run psql: \(error); install postgresql-client\n")
-        return .refused
+        return fail(.refused, "could not run psql: \(error); install postgresql-client")
     }
 
     /// Runs psql as the agent's role at the primary's Unix socket, which no rule closes.
@@ -90,28 +87,28 @@ struct ConnectCommand {
         }
         let send: RelayedSession.Send = { [conversation] in conversation.progress(after: $0) }
         do { try RelayedSession(send).end() } catch {
-            Transcript.complain("matriarch: \(error)\n")
+            warn("\(error)")
             return nil
         }
         Transcript.complain(news)
         export(place)
         let program = RelayedProgram(send: send, port: configuration.postgresPort)
         do { exit(try program.run(psql, ["psql"] + invocation.rest)) } catch {
-            Transcript.complain("matriarch: could not run psql: \(error)\n")
-            return .refused
+            return fail(.refused, "could not run psql: \(error)")
         }
     }
 
     /// Peer authentication accepts only the agent's user, also in place of root.
     private func becomeAgentsUser() -> Bool {
         guard geteuid() == 0 else { return true }
-        guard let (uid, gid) = try? Files.owner(of: access.controlSocket), let user = getpwuid(uid)?.pointee,
-            initgroups(user.pw_name, gid) == 0, setgid(gid) == 0, setuid(uid) == 0
-        else {
-            Transcript.complain("matriarch: could not become the agent's user; run this as that user\n")
+        do {
+            let user = ServiceUser(try Files.owner(of: access.controlSocket))
+            try user.become()
+            user.exportHome()
+        } catch {
+            warn("could not become the agent's user; run this as that user")
             return false
         }
-        setenv("HOME", user.pw_dir, 1)
         return true
     }
 }

@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -12,13 +11,13 @@ struct DoctorCommand {
 
     func run(_ sources: ConfigurationSources, _ configuration: Configuration) -> ExitCode {
         var findings = DoctorCommand.settingFindings(sources)
-        let (json, code, complaint) = conversation.answer(to: .doctor)
-        if let json, let told = try? JSONDecoder().decode([Finding].self, from: Data(json)) {
+        let reply = conversation.ask(as: [Finding].self)
+        if let told = reply.value {
             findings += told
         } else {
-            findings.append(DoctorCommand.silence(code, complaint))
+            findings.append(DoctorCommand.silence(reply.code, reply.failure ?? reply.code.meaning))
             findings += MachineFacts(of: configuration).findings
-            if code == .unreachable { findings += DoctorCommand.portFindings(configuration) }
+            if reply.code == .unreachable { findings += DoctorCommand.portFindings(configuration) }
         }
         // A running agent knows only the files that it has started with.
         findings += AgentUser(of: configuration).findings.filter { own in
@@ -33,24 +32,17 @@ struct DoctorCommand {
         // On a terminal the verdict has just been printed below the findings.
         if conversation.invocation.wantsJSON || !StandardOutput.isTerminal {
             let verdict = DoctorView(findings: findings, screen: .current).verdict
-            Transcript.complain("matriarch: \(verdict)\n")
+            warn("\(verdict)")
         }
         return .refused
     }
 
     private func show(_ findings: [Finding]) {
-        guard conversation.invocation.wantsJSON else {
-            return StandardOutput.say(DoctorView(findings: findings, screen: .current).text)
-        }
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        do { StandardOutput.say(json: try encoder.encode(findings)) } catch {
-            Transcript.complain("matriarch: the findings can't be encoded as JSON: \(error)\n")
-        }
+        if conversation.invocation.wantsJSON { return StandardOutput.say(jsonOf: findings) }
+        StandardOutput.say(DoctorView(findings: findings, screen: .current).text)
     }
 
-    private static func silence(_ code: ExitCode, _ complaint: String?) -> Finding {
-        let reason = complaint ?? "its answer can't be read; are agent and command of one version?"
+    private static func silence(_ code: ExitCode, _ reason: String) -> Finding {
         let remedy =
             code == .notPermitted
             ? "run this as root or as the agent's user"

@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -9,20 +8,9 @@ struct ExplainCommand {
     init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run() -> ExitCode {
-        let invocation = conversation.invocation
-        var isReadable = true
-        let code = conversation.ask(.explain, conversation.agentArguments) { answer in
-            guard case .data(let json) = answer else { return }
-            if invocation.wantsJSON {
-                return StandardOutput.say(json: json)
-            }
-            guard let told = try? JSONDecoder().decode(Explanation.self, from: Data(json)) else {
-                isReadable = false
-                return Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            }
-            let view = ExplainView(told: told, screen: .current, isAboutOne: invocation["node"] != nil)
-            StandardOutput.say(view.text)
+        conversation.show(Explanation.self) {
+            let isAboutOne = conversation.invocation["node"] != nil
+            StandardOutput.say(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
         }
-        return isReadable ? code : .refused
     }
 }

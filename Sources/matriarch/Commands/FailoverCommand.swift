@@ -1,19 +1,17 @@
 import Consensus
 import Control
-import FoundationEssentials
-import Glibc
 import Platform
 import Supervision
 
 /// `matriarch failover`, and `matriarch region move`, which also moves the synchronous standbys and the
 /// votes.
 struct FailoverCommand {
-    /// How long the command watches a switchover, in nanoseconds.
-    private static let timeout: Int64 = 60_000_000_000
+    /// How long the command watches a switchover.
+    private static let timeout = Duration.seconds(60)
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
-    private static let regionMoveTimeout: Int64 = 120_000_000_000
-    private static let listeningTime: Int64 = 3_000_000_000
-    private static let pollInterval: Int64 = 50_000_000
+    private static let regionMoveTimeout = Duration.seconds(120)
+    private static let listeningTime = Duration.seconds(3)
+    private static let pollInterval = Duration.milliseconds(50)
     let conversation: Conversation
     private var invocation: Invocation { conversation.invocation }
 
@@ -46,12 +44,12 @@ struct FailoverCommand {
 
     /// An agent that has just started knows of no primary until it has heard the other members.
     private func firstStatus(_ poller: inout StatusPoller) -> StatusReport? {
-        let end = BootClock.now() + FailoverCommand.listeningTime
+        let end = Deadline.after(Self.listeningTime)
         while let report = poller.poll() {
             let others = report.members.filter { $0.name != report.node }
             let isListening = !others.isEmpty && others.allSatisfy { $0.ageMilliseconds == nil }
             guard report.primary == nil, isListening, BootClock.now() < end else { return report }
-            BootClock.sleep(nanoseconds: FailoverCommand.pollInterval)
+            Deadline.pause(FailoverCommand.pollInterval)
         }
         return nil
     }
@@ -130,29 +128,24 @@ struct FailoverCommand {
         let timeout =
             invocation["region"] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
         let began = BootClock.now()
-        var reminder = WaitReminder(timeout: timeout / 1_000_000_000)
-        var poller = StatusPoller(conversation)
-        var lastReason: String?
-        while BootClock.now() < began + timeout {
-            if let report = poller.poll() {
+        var reminder = WaitReminder(timeout: timeout.components.seconds)
+        var (poller, lastReason) = (StatusPoller(conversation), String?.none)
+        let outcome = poller.wait(timeout, every: Self.pollInterval) { report -> (ExitCode, StatusReport?)? in
+            if let report {
                 story.see(report).forEach(conversation.tell)
                 lastReason = report.blockage?.reason ?? report.reason
                 if story.isComplete { return (.done, report) }
                 if story.wasAbandoned(report) {
-                    Transcript.complain(
-                        "matriarch: the switchover was aborted, \(report.primary ?? "no member") is primary; "
-                            + "`matriarch events` says why\n")
-                    return (.refused, nil)
+                    let reason = "the switchover was aborted, \(report.primary ?? "no member") is primary; "
+                    return (fail(.refused, reason + "`matriarch events` says why"), nil)
                 }
             }
             let waited = (BootClock.now() - began) / 1_000_000_000
             if let line = reminder.line(after: waited, reason: lastReason) { conversation.tell(line) }
-            BootClock.sleep(nanoseconds: FailoverCommand.pollInterval)
+            return nil
         }
-        Transcript.complain(
-            "matriarch: not finished within \(timeout / 1_000_000_000) s, and the cluster keeps trying: "
-                + "\(lastReason ?? "see `matriarch status`")\n")
-        return (poller.codeWhenLate, nil)
+        let late = "not finished within \(timeout.components.seconds) s, and the cluster keeps trying: "
+        return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 
     /// With `--json`, prints the accepted answer with the resulting primary.

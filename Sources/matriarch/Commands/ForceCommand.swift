@@ -15,9 +15,9 @@ struct ForceCommand {
         self.before = before
     }
 
-    /// How long a failover that is under way by itself is waited for, in nanoseconds.
-    private static let timeout: Int64 = 20_000_000_000
-    private static let pollInterval: Int64 = 200_000_000
+    /// How long a failover that is under way by itself is waited for.
+    private static let timeout = Duration.seconds(20)
+    private static let pollInterval = Duration.milliseconds(200)
 
     func run() -> ExitCode {
         var arguments = conversation.agentArguments
@@ -30,9 +30,9 @@ struct ForceCommand {
             tell(plan, "Nothing was changed")
             return .done
         }
-        // The plan goes to stderr, because stdout has one value with `--json`.
-        for line in plan.answer.lines { Transcript.complain("- \(line)\n") }
-        guard invocation.has("yes") || isAgreed() else { return .refused }
+        // For a failover, `--force` is a script's consent. Forcing the quorum needs a yes as well.
+        guard conversation.isAgreed(to: plan.answer.lines, asks: before == nil || StandardInput.isTerminal)
+        else { return .refused }
         arguments["dry-run"] = nil
         if let missing = plan.answer.without {
             arguments["without"] = missing.map(\.name).joined(separator: ",")
@@ -59,7 +59,7 @@ struct ForceCommand {
     /// Asks the agent what would be lost. The plan is nil if a primary accepts writes in the meantime.
     private func plan(_ arguments: [String: String]) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         let isWatched = before != nil && !invocation.has("no-wait") && !invocation.has("dry-run")
-        let end = BootClock.now() + (isWatched ? Self.timeout : 0)
+        let end = Deadline.after(isWatched ? Self.timeout : .zero)
         var poller = StatusPoller(conversation)
         var hasTold = false
         while true {
@@ -69,21 +69,16 @@ struct ForceCommand {
             if isWatched, poller.poll()?.writable == true { return (.done, nil) }
             if isLast || answer.code != .tryAgain { return answer }
             if !hasTold {
-                let seconds = Self.timeout / 1_000_000_000
+                let seconds = Self.timeout.components.seconds
                 conversation.tell("Waiting up to \(seconds) s for the automatic failover that is under way")
                 hasTold = true
             }
-            BootClock.sleep(nanoseconds: Self.pollInterval)
+            Deadline.pause(Self.pollInterval)
         }
     }
 
     private func tell(_ accepted: Conversation.Accepted, _ closing: String) {
         guard invocation.wantsJSON else { return StandardOutput.say(closing + "\n") }
         StandardOutput.say(json: accepted.json)
-    }
-
-    /// For a failover, `--force` is a script's consent. Forcing the quorum needs a yes as well.
-    private func isAgreed() -> Bool {
-        before != nil && !StandardInput.isTerminal || Conversation.confirm()
     }
 }

@@ -19,8 +19,7 @@ struct ImportCommand {
     func run() -> ExitCode {
         let translation: Translation
         do { translation = try translate(conversation.invocation) } catch {
-            Transcript.complain("matriarch: \(error)\n")
-            return .refused
+            return fail(.refused, "\(error)")
         }
         guard conversation.invocation.wantsJSON else {
             StandardOutput.say(translation.text)

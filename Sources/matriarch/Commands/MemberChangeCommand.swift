@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
@@ -49,22 +48,20 @@ struct MemberChangeCommand {
         let invocation = conversation.invocation
         let isDryRun = invocation.has("dry-run")
         guard isDryRun || terminal != nil && !invocation.has("yes") else { return nil }
-        let (json, code, complaint) = conversation.answer(
-            to: .memberPreview, ["command": invocation.entry.name, "node": name])
+        let question = ["command": invocation.entry.name, "node": name]
+        let reply = conversation.ask(.memberPreview, question, as: MemberPreview.self)
         // An older agent does not know the request.
-        if code == .usage {
+        if reply.code == .usage {
             let age = "the agent on this node is too old to say what this would do"
             return isDryRun
                 ? fail(.refused, "\(age); upgrade it for --dry-run. Nothing was changed")
                 : confirm("Automatic failover may end: \(age).\n")
         }
-        guard let json else { return fail(code == .done ? .refused : code, complaint) }
-        guard let preview = try? JSONDecoder().decode(MemberPreview.self, from: Data(json)) else {
-            return fail(.refused, nil)
-        }
+        guard let preview = reply.value else { return reply.failed() }
         let answer = preview.answer
         guard answer.verdict == .accepted else {
-            return fail(answer.verdict == .tryAgain ? .tryAgain : .refused, answer.reason)
+            return fail(
+                answer.verdict == .tryAgain ? .tryAgain : .refused, answer.reason ?? Conversation.unreadable)
         }
         if isDryRun { return show(answer) }
         guard preview.endsFailover else { return nil }
@@ -83,11 +80,6 @@ struct MemberChangeCommand {
 
     private func confirm(_ question: String) -> ExitCode? {
         Conversation.confirm(question) { terminal?() } ? nil : .refused
-    }
-
-    private func fail(_ code: ExitCode, _ reason: String?) -> ExitCode {
-        Transcript.complain("matriarch: \(reason ?? Conversation.unreadable)\n")
-        return code
     }
 
     private var name: String { conversation.invocation["node"] ?? "" }

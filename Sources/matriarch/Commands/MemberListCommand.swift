@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Platform
 
 struct MemberListCommand {
@@ -8,16 +7,7 @@ struct MemberListCommand {
     init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run() -> ExitCode {
-        var isReadable = true
-        let code = conversation.ask(.memberList) { answer in
-            guard case .data(let json) = answer else { return }
-            if conversation.invocation.wantsJSON {
-                return StandardOutput.say(json: json)
-            }
-            guard let lines = try? JSONDecoder().decode([MemberLine].self, from: Data(json)) else {
-                isReadable = false
-                return Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            }
+        conversation.show([MemberLine].self) { lines in
             let rows = lines.map { line in
                 [
                     line.name, line.address, line.region, line.kind, line.voter ? "voter" : "learner",
@@ -25,8 +15,7 @@ struct MemberListCommand {
                 ]
             }
             let header = ["NAME", "ADDRESS", "REGION", "KIND", "VOTER", "TAGS"]
-            for line in TextTable.lines([header] + rows) { StandardOutput.say(line + "\n") }
+            StandardOutput.say(lines: TextTable.lines([header] + rows))
         }
-        return isReadable ? code : .refused
     }
 }

@@ -3,8 +3,8 @@ import Supervision
 
 /// `matriarch reinit`.
 struct ReinitCommand {
-    /// How long the command watches the base backup, in nanoseconds. The clone goes on afterwards.
-    private static let cloneTimeout: Int64 = 3_600_000_000_000
+    /// How long the command watches the base backup. The clone goes on afterwards.
+    private static let cloneTimeout = Duration.seconds(3600)
     let conversation: Conversation
 
     init(_ conversation: Conversation) { self.conversation = conversation }

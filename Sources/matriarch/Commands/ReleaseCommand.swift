@@ -1,7 +1,6 @@
 import Config
 import Consensus
 import Control
-import FoundationEssentials
 import Glibc
 import Platform
 import Supervision
@@ -14,13 +13,13 @@ struct ReleaseCommand {
 
     private var invocation: Invocation { conversation.invocation }
 
-    /// What the agents may take beyond `stop_timeout`, in nanoseconds.
-    private static let margin: Int64 = 60_000_000_000
-    private static let pollInterval: Int64 = 100_000_000
+    /// What the agents may take beyond `stop_timeout`.
+    private static let margin = Duration.seconds(60)
+    private static let pollInterval = Duration.milliseconds(100)
     /// The agent records an event for each refusal.
-    private static let askInterval: Int64 = 500_000_000
+    private static let askInterval = Duration.milliseconds(500)
     /// In this time an agent whose leader has just left with the release exits too.
-    private static let patience: Int64 = 3_000_000_000
+    private static let exitTimeout = Duration.seconds(3)
     /// An agent's refusal between the release and its exit.
     private static let stopping = "the cluster is released"
 
@@ -31,15 +30,11 @@ struct ReleaseCommand {
     }
 
     func run() -> ExitCode {
-        let (deadline, lastTry) = (newDeadline, BootClock.now() + Self.patience)
+        let (deadline, lastTry) = (newDeadline, Deadline.after(Self.exitTimeout))
         while BootClock.now() < deadline {
-            let (json, code, complaint) = conversation.answer(to: .release, ["dry-run": "true"])
-            if let json {
-                guard let plan = try? JSONDecoder().decode(CommandAnswer.self, from: Data(json)) else {
-                    return fail(.refused, Conversation.unreadable)
-                }
-                return releaseCluster(plan.lines)
-            }
+            let reply = conversation.ask(.release, ["dry-run": "true"], as: CommandAnswer.self)
+            if let plan = reply.value { return releaseCluster(plan.lines) }
+            let (code, complaint) = (reply.code, reply.failure)
             if code == .unreachable {
                 // An agent that is starting or exiting has the state, but no control socket.
                 if let code = releaseNode() { return code }
@@ -50,22 +45,22 @@ struct ReleaseCommand {
                 let isAlone = code == .tryAgain && complaint?.contains("no leader") == true
                 return fail(code, (complaint ?? code.meaning) + (isAlone ? hint : ""))
             }
-            BootClock.sleep(nanoseconds: Self.askInterval)
+            Deadline.pause(Self.askInterval)
         }
         return late()
     }
 
-    private var newDeadline: Int64 { BootClock.now() + configuration.stopTimeout.nanoseconds + Self.margin }
+    private var newDeadline: Int64 { Deadline.after(configuration.stopTimeout + Self.margin) }
 
     private func releaseCluster(_ plan: [String]) -> ExitCode {
         if invocation.has("dry-run") { return show(plan: plan) }
-        guard isAgreed(plan) else { return .refused }
+        guard conversation.isAgreed(to: plan) else { return .refused }
         let code = conversation.askForChange([:]).code
         guard code == .done else { return code }
         conversation.tell("Waiting until Postgres has stopped")
         let deadline = newDeadline
         while BootClock.now() < deadline {
-            BootClock.sleep(nanoseconds: Self.pollInterval)
+            Deadline.pause(Self.pollInterval)
             guard !Sockets.answers(conversation.socketPath) else { continue }
             let outcome = agentProgram([])
             switch outcome.code {
@@ -83,15 +78,16 @@ struct ReleaseCommand {
         var outcome = agentProgram(invocation.has("dry-run") ? ["--check"] : [])
         if outcome.code == .done, invocation.has("dry-run") { return show(plan: outcome.lines) }
         if outcome.code == .usage {
-            guard isAgreed(["matriarchd does not run here"] + outcome.lines) else { return .refused }
+            guard conversation.isAgreed(to: ["matriarchd does not run here"] + outcome.lines) else {
+                return .refused
+            }
             outcome = agentProgram(["--yes"])
         }
         return outcome.code == .tryAgain ? nil : show(outcome)
     }
 
     private func agentProgram(_ modifiers: [String]) -> Outcome {
-        let beside = ProcessTable.program(getpid()).map { Files.directory(of: $0.path) + "/matriarchd" }
-        var words = [beside.flatMap { Files.exists($0) ? $0 : nil } ?? "/usr/bin/matriarchd", "--release"]
+        var words = [LocalMachine.agentProgram, "--release"]
         words += modifiers + (invocation.config.map { ["--config", $0] } ?? [])
         let places = [configuration.stateDirectory, configuration.dataDirectory]
         if geteuid() == 0 {
@@ -100,9 +96,7 @@ struct ReleaseCommand {
                 let reason = "there is no state in \(places[0]), so there is nothing to release"
                 return Outcome(code: .refused, error: "matriarch: \(reason)\n")
             }
-            words =
-                ["/usr/bin/setpriv", "--reuid=\(owner.uid)", "--regid=\(owner.gid)", "--init-groups", "--"]
-                + words
+            words = ServiceUser(owner).running(words)
         }
         do {
             let (exit, output, error) = try ChildProcess.run(words[0], Array(words.dropFirst()), until: .max)
@@ -113,12 +107,6 @@ struct ReleaseCommand {
             let lines = output.split(whereSeparator: \.isNewline).map(String.init)
             return Outcome(code: ExitCode(rawValue: status) ?? .refused, lines: lines, error: error)
         } catch { return Outcome(code: .refused, error: "matriarch: \(error)\n") }
-    }
-
-    /// The plan goes to stderr, because stdout has one value with `--json`.
-    private func isAgreed(_ plan: [String]) -> Bool {
-        for line in plan { Transcript.complain("- \(line)\n") }
-        return invocation.has("yes") || Conversation.confirm()
     }
 
     private func show(plan: [String]) -> ExitCode {
@@ -140,10 +128,5 @@ struct ReleaseCommand {
 
     private func late() -> ExitCode {
         fail(.tryAgain, "matriarchd has not ended yet: its log says what it waits for. Then run this again")
-    }
-
-    private func fail(_ code: ExitCode, _ reason: String) -> ExitCode {
-        Transcript.complain("matriarch: \(reason)\n")
-        return code
     }
 }

@@ -1,8 +1,6 @@
 import Config
 import Consensus
 import Control
-import FoundationEssentials
-import Glibc
 import Platform
 import Postgres
 import Supervision
@@ -26,30 +24,22 @@ struct RepositoryCommand {
             let request = try request()
             if !request.isEmpty {
                 if invocation.has("off") { throw Problem(description: "--off: takes no settings beside it") }
-                arguments["repository"] = String(decoding: try JSONEncoder().encode(request), as: UTF8.self)
+                arguments["repository"] = try JSON.text(of: request)
             }
         } catch {
-            Transcript.complain("matriarch: \(error)\n")
+            warn("\(error)")
             return (error as? Problem)?.code ?? .refused
         }
         if invocation.has("off"), !invocation.has("yes"), !invocation.has("dry-run"),
-            isatty(STDIN_FILENO) == 1
+            StandardInput.isTerminal
         {
             let question =
                 "Nothing that is written from now on can be restored, and the agents forget the keys.\n"
             guard Conversation.confirm(question) else { return .refused }
         }
-        var json: [UInt8] = []
-        let code = conversation.ask(.backupConfigure, arguments, silence: Self.silence.nanoseconds) {
-            answer in
-            if case .line(let line) = answer { conversation.tell(line) }
-            if case .data(let bytes) = answer { json = bytes }
-        }
-        guard code == .done else { return code }
-        guard let answer = try? JSONDecoder().decode(RepositoryAnswer.self, from: Data(json)) else {
-            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            return .refused
-        }
+        let reply = conversation.ask(
+            nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
+        guard let answer = reply.value, let json = reply.json else { return reply.failed() }
         if invocation.wantsJSON { StandardOutput.say(json: json) }
         ((answer.settings.map(Self.lines) ?? []) + answer.lines).forEach(conversation.tell)
         return .done

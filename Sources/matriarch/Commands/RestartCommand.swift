@@ -1,15 +1,13 @@
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
 /// `matriarch restart [NODE|--rolling]`.
 struct RestartCommand {
     /// How long the agent may be silent: the longest stop of Postgres plus a start.
-    private static let silence: Int64 = 200_000_000_000
-    private static let timeout: Int64 = 120_000_000_000
-    private static let pollInterval: Int64 = 200_000_000
+    private static let silence = Duration.seconds(200)
+    private static let timeout = Duration.seconds(120)
     let conversation: Conversation
 
     init(_ conversation: Conversation) { self.conversation = conversation }
@@ -17,15 +15,13 @@ struct RestartCommand {
     func run() -> ExitCode {
         let invocation = conversation.invocation
         if invocation["node"] != nil, invocation.has("rolling") {
-            Transcript.complain("matriarch: NODE and --rolling exclude each other\n")
-            return .usage
+            return fail(.usage, "NODE and --rolling exclude each other")
         }
         if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
         if invocation.has("abort") { return ScheduleCommand(conversation).abortRestart() }
         guard invocation.has("rolling") else {
             if let name = invocation["node"], let objection = objection(to: name) {
-                Transcript.complain("matriarch: \(objection)\n")
-                return .refused
+                return fail(.refused, "\(objection)")
             }
             let (code, accepted) = ask(invocation["node"])
             if let accepted { conversation.show(accepted) }
@@ -42,9 +38,7 @@ struct RestartCommand {
 
     /// The refusal of a name that is no member's. Without a status the agent's own answer decides.
     private func objection(to name: String) -> String? {
-        guard let json = conversation.answer(to: .status).json,
-            let report = try? JSONDecoder().decode(StatusReport.self, from: Data(json))
-        else { return nil }
+        guard let report = conversation.ask(.status, as: StatusReport.self).value else { return nil }
         let members = report.members.map(\.name)
         if members.isEmpty || members.contains(name) || name == report.node { return nil }
         return "\(name) is not a member; the members are \(members.joined(separator: ", "))"
@@ -66,16 +60,13 @@ struct RestartCommand {
         var poller = StatusPoller(conversation)
         guard let before = poller.poll() else { return poller.code }
         guard let primary = before.primary, before.writable else {
-            Transcript.complain("matriarch: there is no writable primary: nothing is restarted\n")
-            return .tryAgain
+            return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
         let replicas = before.members.filter { $0.role == .replica }.map(\.name)
         for name in replicas {
             let code = restart(name, tell)
             guard code == .done else {
-                Transcript.complain(
-                    "matriarch: the rolling restart stops at \(name): no other member is restarted\n")
-                return code
+                return fail(code, "the rolling restart stops at \(name): no other member is restarted")
             }
             let waited = wait { isHealthy(name, $0) }
             guard waited == .done else { return stopped(at: name, waited) }
@@ -105,19 +96,17 @@ struct RestartCommand {
 
     /// - Returns: `done`, or what to exit with.
     private func wait(until isDone: (StatusReport) -> Bool) -> ExitCode {
-        let end = BootClock.now() + RestartCommand.timeout
         var poller = StatusPoller(conversation)
-        while BootClock.now() < end {
-            if let report = poller.poll(), isDone(report) { return .done }
-            BootClock.sleep(nanoseconds: RestartCommand.pollInterval)
+        let code = poller.wait(Self.timeout, every: .milliseconds(200)) {
+            $0.map(isDone) == true ? ExitCode.done : nil
         }
-        return poller.codeWhenLate
+        return code ?? poller.codeWhenLate
     }
 
     private func stopped(at name: String, _ code: ExitCode) -> ExitCode {
-        Transcript.complain(
-            "matriarch: \(name) is not healthy again within \(RestartCommand.timeout / 1_000_000_000) s: "
-                + "no other member is restarted; see `matriarch status`\n")
-        return code
+        return fail(
+            code,
+            "\(name) is not healthy again within \(RestartCommand.timeout.components.seconds) s: "
+                + "no other member is restarted; see `matriarch status`")
     }
 }

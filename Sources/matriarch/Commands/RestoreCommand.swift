@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Glibc
 import Platform
 import Postgres
@@ -43,8 +42,9 @@ struct RestoreCommand {
             return .done
         } catch {
             let refusal = error as? Refusal
-            Transcript.complain("matriarch: \(refusal?.reason ?? "\(error)")\n")
-            return refusal?.code ?? (error as? RestoreRequest.Problem)?.code ?? .refused
+            return fail(
+                refusal?.code ?? (error as? RestoreRequest.Problem)?.code ?? .refused,
+                "\(refusal?.reason ?? "\(error)")")
         }
     }
 
@@ -138,13 +138,10 @@ struct RestoreCommand {
 
     private func askAgent() throws -> RestoreSource {
         conversation.tell("asking the primary to archive its newest WAL")
-        let (json, code, complaint) = conversation.answer(to: .restore, silence: 90_000_000_000)
-        guard let source = json.flatMap({ try? JSONDecoder().decode(RestoreSource.self, from: Data($0)) })
-        else {
-            let advice = code == .unreachable ? " With --repository a restore needs no agent" : ""
-            throw Refusal(
-                code: code == .done ? .refused : code, reason: (complaint ?? Conversation.unreadable) + advice
-            )
+        let reply = conversation.ask(as: RestoreSource.self, silence: .seconds(90))
+        guard let source = reply.value else {
+            let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
+            throw Refusal(code: reply.code, reason: (reply.failure ?? reply.code.meaning) + advice)
         }
         if let why = source.whyNoMark ?? source.mark?.failure {
             Transcript.complain("warning: \(why); only what the archive has already can be restored\n")
@@ -239,10 +236,8 @@ struct RestoreCommand {
 
     /// The cluster's `disk_read_only_at`, or without an agent this node's.
     private var diskLimit: Int? {
-        let json = conversation.answer(to: .status).json
-        guard let status = json.flatMap({ try? JSONDecoder().decode(StatusReport.self, from: Data($0)) })
-        else { return configuration.diskReadOnlyAt }
-        return status.diskReadOnlyAt
+        conversation.ask(.status, as: StatusReport.self).value.map(\.diskReadOnlyAt)
+            ?? configuration.diskReadOnlyAt
     }
 
     private func start(_ restore: Restore, in directory: String, port: UInt16) throws -> [String] {
@@ -253,14 +248,14 @@ struct RestoreCommand {
             throw BackupError("the restore was interrupted")
         }
         try Restore.finish(in: directory)
-        let (path, user) = (Self.quoted(directory), Self.quoted(OwnUser.name))
-        let local = "psql -h \(path) -p \(port) -U \(Self.quoted(configuration.adminRole)) postgres"
+        let (path, user) = (directory.shellWord, OwnUser.name.shellWord)
+        let local = "psql -h \(path) -p \(port) -U \(configuration.adminRole.shellWord) postgres"
         return [
             "the restored Postgres takes sessions on 127.0.0.1:\(port), with the passwords of that time",
-            "connect:  psql -h 127.0.0.1 -p \(port) -U \(Self.quoted(configuration.operatorRole)) postgres",
+            "connect:  psql -h 127.0.0.1 -p \(port) -U \(configuration.operatorRole.shellWord) postgres",
         ] + (copy.socketDirectory == nil ? [] : ["or, without a password:  sudo -u \(user) \(local)"]) + [
-            "stop it:  sudo -u \(user) \(Self.quoted(copy.controlProgram)) stop -D \(path)",
-            "then remove \(path); its log is \(Self.quoted(copy.logFile))",
+            "stop it:  sudo -u \(user) \(copy.controlProgram.shellWord) stop -D \(path)",
+            "then remove \(path); its log is \(copy.logFile.shellWord)",
         ]
     }
 
@@ -272,11 +267,5 @@ struct RestoreCommand {
             "now start matriarchd here, and then on the other members, which join the new cluster",
             "its backups need a repository of their own: keep the old one as it is",
         ]
-    }
-
-    /// As one word of a shell.
-    private static func quoted(_ word: String) -> String {
-        word.wholeMatch(of: #/[A-Za-z0-9_.\/-]+/#) != nil
-            ? word : "'" + word.replacing("'", with: "'\\''") + "'"
     }
 }

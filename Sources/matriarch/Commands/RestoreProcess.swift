@@ -25,29 +25,24 @@ struct RestoreProcess {
     }
 
     /// Who the restored files belong to.
-    let user: (uid: UInt32, gid: UInt32)
+    let user: ServiceUser
     private let wasRoot = geteuid() == 0
 
-    /// Root becomes the owner of the node's data. Programs that it starts can't become root again.
+    /// Root becomes the owner of the node's data.
     init(_ configuration: Configuration) throws {
         guard wasRoot else {
-            user = (geteuid(), getegid())
+            user = ServiceUser((geteuid(), getegid()))
             return
         }
-        guard let entry = getpwuid(AgentUser(of: configuration).uid)?.pointee, entry.pw_uid != 0 else {
+        guard let owner = ServiceUser(uid: AgentUser(of: configuration).uid), owner.uid != 0 else {
             throw BackupError("Postgres does not run as root: run this as the user that runs matriarchd")
         }
-        user = (entry.pw_uid, entry.pw_gid)
-        guard initgroups(entry.pw_name, user.gid) == 0, setgid(user.gid) == 0, setreuid(user.uid, 0) == 0,
-            seteuid(user.uid) == 0
-        else { throw SystemError(call: "setuid", code: errno) }
+        user = owner
+        try user.become(mayReturn: true)
     }
 
     /// Does something with the rights of whoever typed the command.
     func asOperator<Value>(_ work: () throws -> Value) throws -> Value {
-        if wasRoot, seteuid(0) != 0 { throw SystemError(call: "seteuid", code: errno) }
-        let result = Result { try work() }
-        if wasRoot, seteuid(user.uid) != 0 { fatalError("matriarch can't give up root's rights") }
-        return try result.get()
+        try wasRoot ? user.asRoot(work) : work()
     }
 }

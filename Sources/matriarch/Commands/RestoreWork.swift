@@ -44,7 +44,7 @@ struct RestoreWork {
     func run(log: String, _ work: (_ isWanted: () -> Bool) throws -> Void) throws {
         try process.asOperator {
             try destination.checkEmpty()
-            try destination.make(for: process.user)
+            try destination.make(for: (process.user.uid, process.user.gid))
         }
         // A second restore into the directory must not remove the files of the first.
         let lock = Files.isDirectory(path) ? try Files.lockDirectory(path) : nil

@@ -12,9 +12,9 @@ struct RotateCommand {
 
     /// More than any password with its line ends, so that a long one is refused in its own words.
     private static let fileLimit = 64 << 10
-    /// How long standbys get to replay a replication password that is in force, in nanoseconds. A delayed
+    /// How long standbys get to replay a replication password that is in force. A delayed
     /// standby, or one that is being cloned, takes as long as it likes.
-    private static let replayTime: Int64 = 5_000_000_000
+    private static let replayTime = Duration.seconds(5)
 
     private var invocation: Invocation { conversation.invocation }
 
@@ -25,7 +25,7 @@ struct RotateCommand {
             story.lines.forEach(conversation.tell)
             return .done
         } catch {
-            if let reason = error.reason { Transcript.complain("matriarch: \(reason)\n") }
+            if let reason = error.reason { warn("\(reason)") }
             return error.code
         }
     }
@@ -59,15 +59,15 @@ struct RotateCommand {
         let before = try rotation.progress()
         let password = try givenPassword() ?? SecureRandom.password()
         if invocation.has("dry-run") { return .planOfPassword(role, before, try rotation.status()) }
-        var inForceSince: Int64?
+        var replayEnd: Int64?
         let (status, progress) = try rotation.carryOut(["password": password]) { status, security in
             guard let primary = status.primary, status.writable else { return "no primary is open" }
             let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
             guard waiting.isEmpty else { return "it is not in force on \(waiting.joined(separator: ", "))" }
             guard role == .replication, security.isPasswordSpreading, status.away.isEmpty else { return nil }
-            let since = inForceSince ?? BootClock.now()
-            inForceSince = since
-            return BootClock.now() - since < Self.replayTime ? "a standby has not replayed it" : nil
+            let end = replayEnd ?? Deadline.after(Self.replayTime)
+            replayEnd = end
+            return Deadline.isPast(end) ? nil : "a standby has not replayed it"
         }
         return .password(role, progress, status)
     }

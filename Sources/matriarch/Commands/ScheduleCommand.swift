@@ -14,14 +14,10 @@ struct ScheduleCommand {
 
     func schedule(at text: String) -> ExitCode {
         if let flag = ["abort", "force"].first(where: invocation.has) {
-            Transcript.complain("matriarch: --at and --\(flag) exclude each other\n")
-            return .usage
+            return fail(.usage, "--at and --\(flag) exclude each other")
         }
         let time: ScheduleTime
-        do { time = try ScheduleTime(text) } catch {
-            Transcript.complain("matriarch: --at \(error)\n")
-            return .usage
-        }
+        do { time = try ScheduleTime(text) } catch { return fail(.usage, "--at \(error)") }
         if let zone = time.assumedZone {
             let line = "'\(text)' is read in the time zone \(zone)"
             if invocation.wantsJSON {
@@ -43,9 +39,7 @@ struct ScheduleCommand {
         }
         guard code == .done else { return code }
         if isLost {
-            Transcript.complain(
-                "matriarch: the cluster has not kept the \(kind.rawValue): schedule it again\n")
-            return .tryAgain
+            return fail(.tryAgain, "the cluster has not kept the \(kind.rawValue): schedule it again")
         }
         conversation.tell("`matriarch \(kind.rawValue) --abort` cancels it")
         return .done

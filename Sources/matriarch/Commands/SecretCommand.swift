@@ -22,7 +22,7 @@ struct SecretCommand {
                     + "cluster_secret_file = '\(path)'\n")
             return .done
         } catch {
-            Transcript.complain("matriarch: \(error)\n")
+            warn("\(error)")
             if case .notPermitted = error.problem { return .notPermitted }
             return .refused
         }

@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Platform
 
 struct SessionsCommand {
@@ -9,15 +8,9 @@ struct SessionsCommand {
 
     func run() -> ExitCode {
         var pages: [SessionPage?] = []
-        let code = conversation.ask(.sessions) { answer in
-            guard case .data(let json) = answer else { return }
-            pages.append(try? JSONDecoder().decode(SessionPage.self, from: Data(json)))
-        }
-        guard code == .done else { return code }
-        guard !pages.contains(nil) else {
-            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            return .refused
-        }
+        let reply = conversation.ask(as: SessionPage.self, each: { page, _ in pages.append(page) })
+        guard reply.code == .done else { return reply.failed() }
+        guard !pages.contains(nil) else { return fail(.refused, Conversation.unreadable) }
         let list = SessionList(pages.compactMap(\.self))
         if conversation.invocation.wantsJSON {
             StandardOutput.say(jsonOf: list)
@@ -25,7 +18,7 @@ struct SessionsCommand {
         }
         StandardOutput.say(list.table.joined(separator: "\n") + "\n")
         for (node, why) in list.unanswered.sorted(by: <) {
-            Transcript.complain("matriarch: the clients of \(node) are unknown: \(why)\n")
+            warn("the clients of \(node) are unknown: \(why)")
         }
         return .done
     }

@@ -1,13 +1,12 @@
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
 /// `matriarch status [NODE] [--watch] [--wide] [--check]`.
 struct StatusCommand {
-    private static let interval: Int64 = 1_000_000_000
-    /// `--watch` reports an agent that has been silent for this long, in nanoseconds.
-    private static let silence: Int64 = 3_000_000_000
+    private static let interval = Duration.seconds(1)
+    /// `--watch` reports an agent that has been silent for this long.
+    private static let silence = Duration.seconds(3)
     let conversation: Conversation
 
     init(_ conversation: Conversation) { self.conversation = conversation }
@@ -15,8 +14,7 @@ struct StatusCommand {
     func run() -> ExitCode {
         guard conversation.invocation.has("watch") else { return show() }
         if conversation.invocation.has("check") {
-            Transcript.complain("matriarch: --check and --watch exclude each other\n")
-            return .usage
+            return fail(.usage, "--check and --watch exclude each other")
         }
         if !StandardOutput.isTerminal || conversation.invocation.wantsJSON { return repeatedly() }
         return watch()
@@ -27,21 +25,20 @@ struct StatusCommand {
     private func show() -> ExitCode {
         let invocation = conversation.invocation
         let proofs = invocation.has("check") ? prove() : nil
-        let (answer, code, complaint) = conversation.answer(to: .status)
-        if let complaint { Transcript.complain("matriarch: \(complaint)\n") }
-        guard let answer else { return code == .done ? .refused : code }
-        if invocation.wantsJSON, node == nil {
-            StandardOutput.say(json: answer)
+        let reply = conversation.ask(as: StatusReport.self)
+        if invocation.wantsJSON, node == nil, let json = reply.json {
+            StandardOutput.say(json: json)
             if !invocation.has("check") { return .done }
         }
-        guard var report = StatusCommand.read(answer), isKnown(in: report) else { return .refused }
-        if !invocation.wantsJSON { say(lines(report, .current)) }
+        guard var report = reply.value else { return reply.failed() }
+        guard isKnown(in: report) else { return .refused }
+        if !invocation.wantsJSON { StandardOutput.say(lines: lines(report, .current)) }
         if let member = report.members.first(where: { $0.name == node }) {
             if invocation.wantsJSON { StandardOutput.say(jsonOf: member) }
             report.members = [member]
         }
         let faults = invocation.has("check") ? StatusCommand.faults(of: report, proofs) : []
-        for fault in faults { Transcript.complain("matriarch: \(fault)\n") }
+        for fault in faults { warn("\(fault)") }
         return faults.isEmpty ? .done : .refused
     }
 
@@ -50,14 +47,13 @@ struct StatusCommand {
     private func prove() -> [MemberCheck]? {
         var arguments = ["round": "true"]
         arguments["node"] = node
-        return ChecksCommand(conversation).ask(arguments).checks
+        return conversation.ask(.checks, arguments, as: [MemberCheck].self).value
     }
 
     private func isKnown(in report: StatusReport) -> Bool {
         let names = report.members.map(\.name)
         guard let node, !names.contains(node) else { return true }
-        Transcript.complain(
-            "matriarch: \(node) is not a member; the members are \(names.joined(separator: ", "))\n")
+        warn("\(node) is not a member; the members are \(names.joined(separator: ", "))")
         return false
     }
 
@@ -89,21 +85,12 @@ struct StatusCommand {
         return MemberView(member: member, status: view).lines
     }
 
-    private static func read(_ json: [UInt8]) -> StatusReport? {
-        do { return try JSONDecoder().decode(StatusReport.self, from: Data(json)) } catch {
-            Transcript.complain("matriarch: the agent's status can't be read: \(error)\n")
-            return nil
-        }
-    }
-
-    private func say(_ lines: [String]) { StandardOutput.say(lines.joined(separator: "\n") + "\n") }
-
     /// Prints one status after the other, for a file or a pipe.
     private func repeatedly() -> ExitCode {
         while true {
             let code = show()
             if code != .done && code != .unreachable { return code }
-            BootClock.sleep(nanoseconds: StatusCommand.interval)
+            Deadline.pause(StatusCommand.interval)
         }
     }
 
@@ -113,21 +100,21 @@ struct StatusCommand {
         StandardOutput.say(Screen.control("2J"))
         while true {
             let screen = Screen.current
-            let (answer, code, complaint) = conversation.answer(to: .status, silence: StatusCommand.silence)
-            if let report = answer.flatMap(StatusCommand.read) { last = (report, BootClock.now()) }
-            guard [.done, .unreachable, .tryAgain].contains(code) else {
-                Transcript.complain("matriarch: \(complaint ?? "refused")\n")
-                return code
+            let reply = conversation.ask(as: StatusReport.self, silence: Self.silence)
+            if let report = reply.value { last = (report, BootClock.now()) }
+            // An answer that can't be read may be that of an agent which is being replaced.
+            guard reply.json != nil || [.unreachable, .tryAgain].contains(reply.code) else {
+                return reply.failed()
             }
             if let last, !isKnown(in: last.report) { return .refused }
             var lines = last.map { self.lines($0.report, screen) } ?? []
-            if let complaint {
+            if let complaint = reply.failure {
                 let age = last.map { " What follows is \((BootClock.now() - $0.at) / 1_000_000_000) s old." }
                 lines =
                     screen.hang(screen.paint(complaint + "." + (age ?? ""), .bad), behind: "") + [""] + lines
             }
             draw(lines, screen)
-            BootClock.sleep(nanoseconds: StatusCommand.interval)
+            Deadline.pause(StatusCommand.interval)
         }
     }
 

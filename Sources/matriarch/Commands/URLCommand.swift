@@ -15,24 +15,19 @@ struct URLCommand {
         guard let report = poller.poll() else { return poller.code }
         guard !report.members.isEmpty else {
             let reason = report.reason ?? "see `matriarch doctor`"
-            Transcript.complain("matriarch: there is no cluster yet: \(reason)\n")
-            return .tryAgain
+            return fail(.tryAgain, "there is no cluster yet: \(reason)")
         }
         let isReadOnly = invocation.has("readonly")
         let port = isReadOnly ? configuration.proxyReadonlyPort : configuration.proxyPort
         guard port != 0 else {
             let key = isReadOnly ? "proxy_readonly_port" : "proxy_port"
-            Transcript.complain(
-                "matriarch: \(key) is 0 on this node, which turns the port off; set it, or use another node\n"
-            )
-            return .refused
+            return fail(
+                .refused, "\(key) is 0 on this node, which turns the port off; set it, or use another node")
         }
         let region = invocation["region"]
         if let region, !report.members.contains(where: { $0.region == region }) {
             let known = Set(report.members.map(\.region)).sorted().joined(separator: ", ")
-            Transcript.complain(
-                "matriarch: no member is in region \(region); the regions are: \(known)\n")
-            return .refused
+            return fail(.refused, "no member is in region \(region); the regions are: \(known)")
         }
         let url = ConnectionURL(
             hosts: ConnectionURL.hosts(report, nearTo: region), port: port,

@@ -1,7 +1,5 @@
 import Consensus
 import Control
-import FoundationEssentials
-import Glibc
 import Platform
 import Postgres
 import Supervision
@@ -13,9 +11,8 @@ struct UpgradeCommand {
 
     private var invocation: Invocation { conversation.invocation }
 
-    private static let pollInterval: Int64 = 100_000_000
     /// How long the command waits for an agent that does not answer, or for a cluster that should be ready.
-    private static let patience: Int64 = 120_000_000_000
+    private static let timeout = Duration.seconds(120)
 
     /// Two values' keys in one JSON object.
     private struct Both<First: Encodable, Second: Encodable>: Encodable {
@@ -61,7 +58,7 @@ struct UpgradeCommand {
     }
 
     func finish() -> ExitCode {
-        if let code = objection(asks: isatty(STDIN_FILENO) == 1) { return code }
+        if let code = objection(asks: StandardInput.isTerminal) { return code }
         let reserve = conversation.status()?.upgrade?.reserve
         return carryOut([:]) { status in
             guard status.upgrade?.phase == .finished else { return .lost }
@@ -81,8 +78,7 @@ struct UpgradeCommand {
             conversation.tell("nothing was changed")
             return .done
         }
-        for line in plan.answer.lines { Transcript.complain("- \(line)\n") }
-        return invocation.has("yes") || !asks || Conversation.confirm() ? nil : .refused
+        return conversation.isAgreed(to: plan.answer.lines, asks: asks) ? nil : .refused
     }
 
     func rollBack() -> ExitCode {
@@ -101,13 +97,8 @@ struct UpgradeCommand {
         if arguments["to"] != nil {
             conversation.tell("the members check the upgrade; with many tables that takes minutes")
         }
-        var answer: UpgradeReport?
-        let code = conversation.ask(.upgrade, arguments, silence: nil) { piece in
-            guard case .data(let json) = piece else { return }
-            answer = try? JSONDecoder().decode(UpgradeReport.self, from: Data(json))
-        }
-        guard code == .done else { return (code, nil) }
-        guard let report = answer else { return (fail(.refused, Conversation.unreadable), nil) }
+        let reply = conversation.ask(nil, arguments, as: UpgradeReport.self, silence: nil)
+        guard let report = reply.value else { return (reply.failed(), nil) }
         for finding in report.findings {
             let kind = finding.severity == .alarm ? "obstacle" : finding.severity.rawValue
             conversation.tell("\(kind) on \(finding.node): \(finding.text)")
@@ -146,24 +137,25 @@ struct UpgradeCommand {
         guard let answer = accepted?.answer else { return code }
         var poller = StatusPoller(conversation)
         var (told, reason) = ("", "the request is not committed")
-        var deadline = BootClock.now() + Self.patience
-        while BootClock.now() < deadline {
-            BootClock.sleep(nanoseconds: Self.pollInterval)
-            guard let status = poller.poll(), let version = status.document,
-                version >= answer.document ?? version
-            else { continue }
+        var deadline = Deadline.after(Self.timeout)
+        let outcome = poller.wait(every: .milliseconds(100), until: deadline) { status -> ExitCode? in
+            guard let status, let version = status.document, version >= answer.document ?? version else {
+                return nil
+            }
             switch judge(status) {
             case .lost: return fail(.tryAgain, "the leader changed, and nothing was begun: run this again")
             case .failed(let why): return fail(.refused, why)
             case .done: return conclude(answer, status, findings)
             case .opening: reason = status.reason ?? "the members are starting"
             case .working:
-                deadline = BootClock.now() + Self.patience
+                deadline = Deadline.after(Self.timeout)
                 let summary = status.upgrade?.summary ?? told
                 if summary != told { conversation.tell(summary) }
                 told = summary
             }
+            return nil
         }
+        if let outcome { return outcome }
         return fail(poller.codeWhenLate, "the cluster is not ready yet (\(reason)): see `matriarch status`")
     }
 
@@ -179,10 +171,5 @@ struct UpgradeCommand {
         guard let upgrade = status.upgrade else { return .done }
         ([upgrade.summary] + upgrade.warnings).forEach(conversation.tell)
         return .done
-    }
-
-    private func fail(_ code: ExitCode, _ reason: String) -> ExitCode {
-        Transcript.complain("matriarch: \(reason)\n")
-        return code
     }
 }

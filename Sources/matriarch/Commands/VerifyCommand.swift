@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Platform
 import Postgres
 import Supervision
@@ -12,25 +11,22 @@ struct VerifyCommand {
 
     func run() -> ExitCode {
         let meter = RestoreMeter(conversation)
-        var last: VerifyNews?
-        let code = conversation.ask(.backupVerify, conversation.agentArguments) { answer in
-            guard case .data(let json) = answer,
-                let news = try? JSONDecoder().decode(VerifyNews.self, from: Data(json))
-            else { return }
-            if news.member != last?.member { meter.tell("restore test on \(news.member)") }
-            if let progress = news.progress { meter.show(progress) }
-            if let refusal = news.refusal { meter.tell("\(news.member) gives up: \(refusal)") }
-            last = news
-        }
+        var member: String?
+        let reply = conversation.ask(
+            nil, conversation.agentArguments, as: VerifyNews.self,
+            each: { news, _ in
+                guard let news else { return }
+                if news.member != member { meter.tell("restore test on \(news.member)") }
+                if let progress = news.progress { meter.show(progress) }
+                if let refusal = news.refusal { meter.tell("\(news.member) gives up: \(refusal)") }
+                member = news.member
+            })
         meter.end()
-        guard code == .done else { return code }
-        guard let result = last?.result else {
-            Transcript.complain("matriarch: \(Conversation.unreadable)\n")
-            return .refused
+        guard let result = reply.value?.result else {
+            return reply.then { _ in fail(.refused, Conversation.unreadable) }
         }
         if let failure = result.failure {
-            Transcript.complain("matriarch: the restore test on \(result.member) failed: \(failure)\n")
-            return .refused
+            return fail(.refused, "the restore test on \(result.member) failed: \(failure)")
         }
         if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: result) }
         conversation.tell(

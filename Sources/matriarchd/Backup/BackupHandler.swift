@@ -12,9 +12,10 @@ final class BackupHandler {
     /// as JSON.
     private static let (readAgain, timelines) = ("read", "timelines")
     private static let notConfigured = "backups are not set up: see `matriarch backup configure --help`"
-    /// In nanoseconds: the time between two questions to the primary, and how long it may stay away.
-    private static let pollInterval: Int64 = 250_000_000
-    private static let patience: Int64 = 60_000_000_000
+    private static let pollInterval = Duration.milliseconds(250)
+    /// How long the cluster may be without a primary.
+    private static let timeout = Duration.seconds(60)
+    private static let answerTimeout = Duration.seconds(2)
 
     private let node: any NodeView
     private let loop: EventLoop
@@ -22,17 +23,16 @@ final class BackupHandler {
     private let keeper: BackupKeeper
     /// One reading answers all who asked before it began.
     private var listeners: [ControlCall] = []
-    private var listing: BackupJob?
-
-    /// Hands a command to the node. `Agent` sets it before anything else is called.
-    var request: NodeRequest {
-        get { keeper.request }
-        set { keeper.request = newValue }
-    }
+    private var listing: BackgroundJob?
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
         keeper = BackupKeeper(node: node, loop: loop)
+        peers.serve(PeerRequests.backup) { [keeper] question, reply in
+            if question == Self.timelines { return keeper.lookForTimelines { reply(nil) } }
+            if question == Self.readAgain { keeper.readAgain() }
+            reply(JSON.read(BackupKeeper.Ticket.self, from: question.utf8).map(keeper.progress))
+        }
     }
 
     func take(_ call: ControlCall) {
@@ -47,19 +47,7 @@ final class BackupHandler {
         }
         // The policy may have been committed a moment ago, on another member.
         guard node.document?.backup == nil else { return create(kind, for: call) }
-        loop.at(BootClock.now() + 2 * Self.pollInterval) { [self] in create(kind, for: call) }
-    }
-
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {
-        if matter == Self.readAgain {
-            keeper.readAgain()
-            return say("")
-        }
-        if matter == Self.timelines { return keeper.lookForTimelines { say("") } }
-        guard let ticket = try? JSONDecoder().decode(BackupKeeper.Ticket.self, from: Data(matter.utf8)),
-            let json = try? ControlCall.json(keeper.progress(of: ticket))
-        else { return }
-        say(String(decoding: json, as: UTF8.self))
+        loop.after(Self.pollInterval * 2) { [self] in create(kind, for: call) }
     }
 
     /// Before a switchover: the next timeline must not be one that a copy has archived. A repository that
@@ -67,8 +55,10 @@ final class BackupHandler {
     func lookForTimelines(_ done: @escaping () -> Void) {
         guard node.document?.backup != nil else { return done() }
         var pending: (() -> Void)? = done
-        loop.at(BootClock.now() + 2_000_000_000) { pending.take()?() }
-        askPrimary(Self.timelines) { _ in pending.take()?() }
+        loop.after(Self.answerTimeout) { pending.take()?() }
+        peers.ask(node.openPrimary, PeerRequests.backup, Self.timelines, within: Self.answerTimeout) { _ in
+            pending.take()?()
+        }
     }
 
     /// Called after each step of the node, so it must cost next to nothing.
@@ -80,52 +70,35 @@ final class BackupHandler {
         listing?.cancel()
     }
 
-    /// Asks whoever is the open primary, which may be this member. Nil means that none answers.
-    private func askPrimary(_ matter: String, _ done: @escaping (String?) -> Void) {
-        guard let primary = node.openPrimary else { return done(nil) }
-        if primary == node.settings.member.id { return answerPeer(matter, done) }
-        peers.ask(.backup, about: matter, only: [primary], within: .seconds(2)) { answers, _ in
-            done(answers.first?.text)
-        }
-    }
-
     // MARK: backup create
 
-    private func create(_ kind: BackupCatalog.Kind, for call: ControlCall) {
-        watch(
-            BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind), for: call, heardAt: BootClock.now())
-    }
-
     /// Sends the client the progress until the backup has ended. A new primary queues the ticket anew.
-    private func watch(_ ticket: BackupKeeper.Ticket, for call: ControlCall, heardAt: Int64) {
+    private func create(_ kind: BackupCatalog.Kind, for call: ControlCall) {
         guard node.document?.backup != nil else { return call.fail(.refused, Self.notConfigured) }
-        guard let question = try? ControlCall.json(ticket) else {
-            return call.fail(.refused, "the request can't be encoded as JSON")
-        }
-        askPrimary(String(decoding: question, as: UTF8.self)) { [self] text in
-            let said = text.flatMap { try? JSONDecoder().decode(BackupProgress.self, from: Data($0.utf8)) }
-            let progress = said ?? BackupProgress(.withoutPrimary)
-            var (ticket, heardAt) = (ticket, heardAt)
+        var ticket = BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind)
+        var deadline = Deadline.after(Self.timeout)
+        peers.poll(PeerRequests.backup, within: Self.answerTimeout) { [node] in
+            (node.openPrimary, (try? JSON.text(of: ticket)) ?? "")
+        } heard: { [node] answer, _ in
+            let progress = answer.flatMap(\.self) ?? BackupProgress(.withoutPrimary)
+            if progress.stage != .withoutPrimary { deadline = Deadline.after(Self.timeout) }
             switch progress.stage {
-            case .done: return call.reply(progress)
+            case .done: call.reply(progress)
             case .failed:
-                return call.fail(
+                call.fail(
                     .refused, "the backup on \(progress.member ?? "") failed: \(progress.failure ?? "")")
-            case .withoutPrimary:
-                guard BootClock.now() - heardAt < Self.patience else {
-                    return call.fail(
-                        .tryAgain,
-                        "no primary has been open for a minute: see `matriarch status`. The next one takes "
-                            + "up a backup that had begun")
-                }
-            case .queued, .starting: heardAt = BootClock.now()
-            case .copying, .finishing: (ticket.isRenewed, heardAt) = (true, BootClock.now())
+            case _ where node.document?.backup == nil: call.fail(.refused, Self.notConfigured)
+            case .withoutPrimary where Deadline.isPast(deadline):
+                call.fail(
+                    .tryAgain,
+                    "no primary has been open for a minute: see `matriarch status`. The next one takes "
+                        + "up a backup that had begun")
+            case .withoutPrimary, .queued, .starting, .copying, .finishing:
+                if progress.stage == .copying || progress.stage == .finishing { ticket.isRenewed = true }
+                call.send(progress)
+                return progress.stage == .finishing ? Self.pollInterval / 5 : Self.pollInterval
             }
-            if let json = try? ControlCall.json(progress) { call.server?.send(call.id, data: Array(json)) }
-            let pause = progress.stage == .finishing ? Self.pollInterval / 5 : Self.pollInterval
-            loop.at(BootClock.now() + pause) { [self, ticket, heardAt] in
-                watch(ticket, for: call, heardAt: heardAt)
-            }
+            return nil
         }
     }
 
@@ -141,14 +114,16 @@ final class BackupHandler {
         }
         let cluster = BackupCatalog.Cluster(document, archived: status.archive?.upTo)
         let instance = node.configuration.postgresInstance
-        listing = BackupJob.start("backup-list", on: loop) { job throws(BackupError) in
+        let job = BackgroundJob("backup-list", on: loop)
+        listing = job
+        job.run {
             try BackupCatalog.read(
                 policy, instance, cluster: cluster, scratchName: "pgbackrest-list", withFormer: true
             ) { job.isWanted }
-        } then: { [self] _, result in
+        } then: { [self] result in
             listing = nil
             switch result {
-            case .failure(let error): for call in calls { call.fail(.refused, error.description) }
+            case .failure(let error): for call in calls { call.fail(.refused, "\(error)") }
             case .success(let catalog):
                 let report = CatalogReport(
                     catalog, backup, archive: status.archive, at: WallClock.now().seconds)
@@ -157,7 +132,7 @@ final class BackupHandler {
                 if found.gap != known?.gap || found.newest != known?.newest
                     || found.foreignTimelines != known?.foreignTimelines
                 {
-                    askPrimary(Self.readAgain) { _ in }
+                    peers.ask(node.openPrimary, PeerRequests.backup, Self.readAgain) { _ in }
                 }
             }
             list()

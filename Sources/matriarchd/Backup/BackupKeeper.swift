@@ -57,14 +57,14 @@ final class BackupKeeper {
 
     private let node: any NodeView
     private let loop: EventLoop
-    var request: NodeRequest = { _, _ in }
 
     private var duty: Duty?
     /// They outlive a duty until their processes are gone, so that no two run at once.
-    private var backup: BackupJob?
-    private var reading: BackupJob?
-    private var looking: BackupJob?
-    private var noting: BackupJob?
+    private var backup: BackgroundJob?
+    private var backupProgress = Published(BackupProgress(.starting))
+    private var reading: BackgroundJob?
+    private var looking: BackgroundJob?
+    private var noting: BackgroundJob?
     private var outcomes: [(ticket: String, progress: BackupProgress)] = []
     private var timer: TimerID?
     /// A new one may mean new access rules for the note.
@@ -74,7 +74,7 @@ final class BackupKeeper {
 
     init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
 
-    private var me: MemberID { node.settings.member.id }
+    private var me: MemberID { node.me }
     private static var now: BackupPlanner.Moment { .init(wall: WallClock.now().seconds, steady: seconds) }
     private static var seconds: Int64 { BootClock.now() / 1_000_000_000 }
 
@@ -109,7 +109,7 @@ final class BackupKeeper {
     func progress(of ticket: Ticket) -> BackupProgress {
         if let outcome = outcomes.first(where: { $0.ticket == ticket.id }) { return outcome.progress }
         guard let duty else { return BackupProgress(.withoutPrimary) }
-        var progress = backup?.progress ?? BackupProgress(.finishing)
+        var progress = backup == nil ? BackupProgress(.finishing) : backupProgress.value
         progress.member = me.name
         if duty.attempt?.tickets.contains(ticket.id) == true { return progress }
         if !duty.waiting.contains(where: { $0.id == ticket.id }) {
@@ -138,7 +138,7 @@ final class BackupKeeper {
         if let timer { loop.cancel(timer) }
         timer =
             duty == nil
-            ? nil : loop.at(BootClock.now() + seconds * 1_000_000_000) { [weak self] in self?.act() }
+            ? nil : loop.after(.seconds(seconds)) { [weak self] in self?.act() }
     }
 
     private func act() {
@@ -177,7 +177,7 @@ final class BackupKeeper {
         record.overdue = duty.policy.schedule.overdue(record, at: WallClock.now().seconds)
         guard record != old, !isSubmitting else { return record == old }
         isSubmitting = true
-        request(.backup(.found(record, repository: duty.policy.repository.location))) { [weak self] _ in
+        node.request(.backup(.found(record, repository: duty.policy.repository.location))) { [weak self] _ in
             // Whatever the answer, the next look compares with the document again.
             self?.isSubmitting = false
         }
@@ -203,9 +203,11 @@ final class BackupKeeper {
         duty?.awaitingLook = []
         duty?.lookAt = Self.seconds + Self.lookInterval
         let tool = PgBackRest(node.configuration.postgresInstance, stanza: policy.repository.stanza)
-        looking = BackupJob.start("backup-timelines", on: loop) { job throws(BackupError) in
+        let job = BackgroundJob("backup-timelines", on: loop)
+        looking = job
+        job.run {
             try BackupCatalog.timelines(in: archive, tool) { job.isWanted }
-        } then: { [self] job, result in
+        } then: { [self] result in
             looking = nil
             defer {
                 for done in waiting { done() }
@@ -235,9 +237,11 @@ final class BackupKeeper {
             return
         }
         let tool = PgBackRest(node.configuration.postgresInstance, stanza: duty.policy.repository.stanza)
-        noting = BackupJob.start("backup-note", on: loop) { job throws(BackupError) in
+        let job = BackgroundJob("backup-note", on: loop)
+        noting = job
+        job.run {
             try note.push(by: tool) { job.isWanted }
-        } then: { [self] job, result in
+        } then: { [self] result in
             noting = nil
             guard job.isWanted else { return }
             switch result {
@@ -258,18 +262,20 @@ final class BackupKeeper {
         let (instance, began) = (node.configuration.postgresInstance, Self.seconds)
         duty?.readAt = nil
         duty?.wasPastFork = isPastFork
-        reading = BackupJob.start("backup-catalog", on: loop) { job throws(BackupError) in
+        let job = BackgroundJob("backup-catalog", on: loop)
+        reading = job
+        job.run {
             try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: "pgbackrest-catalog") {
                 job.isWanted
             }
-        } then: { [weak self] job, result in
+        } then: { [weak self] result in
             self?.reading = nil
             if job.isWanted { self?.take(result, after: Self.seconds - began) }
             self?.wake(in: 0)
         }
     }
 
-    private func take(_ result: Result<BackupCatalog, BackupError>, after took: Int64) {
+    private func take(_ result: Result<BackupCatalog, any Error>, after took: Int64) {
         guard var duty else { return }
         switch result {
         case .success(let catalog):
@@ -277,7 +283,7 @@ final class BackupKeeper {
             // The primary is about to tell the repository of a change of version.
             duty.readAt = Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
         case .failure(let error):
-            (duty.catalog, duty.readingFailure) = (nil, error.description)
+            (duty.catalog, duty.readingFailure) = (nil, "\(error)")
             duty.readAt =
                 Self.seconds + min(BackupPlanner.pause(after: duty.failedReadings), Self.readingInterval)
             duty.failedReadings += 1
@@ -312,16 +318,18 @@ final class BackupKeeper {
         self.duty = duty
         Log.notice("a backup begins", [("type", kind.rawValue), ("reason", reason)])
         let run = BackupRun(duty.policy, node.configuration.postgresInstance)
-        backup = BackupJob.start("backup", on: loop) { job throws(BackupError) in
-            try run.take(kind, isWanted: { job.isWanted }, onProgress: { job.progress = $0 })
-        } then: { [weak self] job, result in
+        let job = BackgroundJob("backup", on: loop)
+        (backup, backupProgress) = (job, Published(BackupProgress(.starting)))
+        job.run { [backupProgress] in
+            try run.take(kind, isWanted: { job.isWanted }, onProgress: { backupProgress.value = $0 })
+        } then: { [weak self] result in
             self?.backup = nil
             if job.isWanted { self?.backupEnded(result) }
             self?.wake(in: 0)
         }
     }
 
-    private func backupEnded(_ result: Result<String, BackupError>) {
+    private func backupEnded(_ result: Result<String, any Error>) {
         guard var duty, let attempt = duty.attempt else { return }
         switch result {
         case .success(let label):
@@ -330,11 +338,11 @@ final class BackupKeeper {
             duty.backupFailure = nil
         case .failure(let error):
             Log.warning(
-                "the backup failed", [("type", attempt.due.kind.rawValue), ("error", error.description)])
+                "the backup failed", [("type", attempt.due.kind.rawValue), ("error", "\(error)")])
             duty.planner.failed(attempt.due.kind, at: Self.now)
             (duty.attempt, duty.backupFailure) = (nil, "the last backup failed: \(error)")
             var progress = BackupProgress(.failed)
-            progress.failure = error.description
+            progress.failure = "\(error)"
             conclude(attempt.tickets, progress)
         }
         // A reading that began earlier does not know how the backup ended.

@@ -4,30 +4,25 @@ import Platform
 /// waits for none (docs/internals/backup.md).
 struct Backups {
     let repository: RepositoryHandler
-    let keeper: BackupHandler
+    let handler: BackupHandler
     let verifier: VerifyHandler
     let restorer: RestoreHandler
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         repository = RepositoryHandler(node: node, loop: loop, peers: peers)
-        keeper = BackupHandler(node: node, loop: loop, peers: peers)
-        verifier = VerifyHandler(node: node, loop: loop, peers: peers)
+        handler = BackupHandler(node: node, loop: loop, peers: peers)
         restorer = RestoreHandler(node: node, loop: loop, peers: peers)
-    }
-
-    func submit(by request: @escaping NodeRequest) {
-        (repository.request, keeper.request) = (request, request)
-        (verifier.request, restorer.request) = (request, request)
+        verifier = VerifyHandler(node: node, loop: loop, peers: peers, restorer: restorer)
     }
 
     /// Lets the parts that work by themselves see the node after a step.
     func follow() {
-        keeper.follow()
+        handler.follow()
         verifier.follow()
     }
 
     func stop() {
-        keeper.stop()
+        handler.stop()
         verifier.stop()
     }
 }

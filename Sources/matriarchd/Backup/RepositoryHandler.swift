@@ -20,22 +20,18 @@ final class RepositoryHandler {
         var toRestart: [String] = []
 
         func has(_ flag: String) -> Bool { call.arguments[flag] != nil }
-        func tell(_ line: String) { call.server?.send(call.id, line: line) }
+        func tell(_ line: String) { call.tell(line) }
         func end(_ line: String) { call.reply(RepositoryAnswer(wanted, lines: lines + [line])) }
     }
 
     private let node: any NodeView
     private let loop: EventLoop
     private let trials: RepositoryTrials
-    /// Hands a command to the node. `Agent` sets it before anything else is called.
-    var request: NodeRequest = { _, _ in }
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop) = (node, loop)
         trials = RepositoryTrials(node: node, loop: loop, peers: peers)
     }
-
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) { trials.answerPeer(matter, say) }
 
     func take(_ call: ControlCall) {
         guard let document = node.document else {
@@ -47,7 +43,7 @@ final class RepositoryHandler {
             let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
             return call.reply(RepositoryAnswer(present, lines: present == nil ? [hint] : []))
         }
-        guard let asked = try? JSONDecoder().decode(RepositoryRequest.self, from: Data(matter.utf8)) else {
+        guard let asked = JSON.read(RepositoryRequest.self, from: matter.utf8) else {
             return call.fail(.usage, "the request is not understood; are agent and command of one version?")
         }
         let wanted: BackupPolicy
@@ -77,7 +73,7 @@ final class RepositoryHandler {
             return change.call.fail(.tryAgain, "the cluster has no primary to test the repository")
         }
         var change = change
-        let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []
+        let holders = node.dataMembers
         let started = node.status().members.filter { $0.reachable && $0.state == .started }.map(\.name)
         let members = holders.filter { $0 == primary || started.contains($0.name) }
         let absent = holders.filter { !members.contains($0) }.map(\.name).joined(separator: ", ")
@@ -144,19 +140,19 @@ final class RepositoryHandler {
 
     /// Asks the leader until this node's committed document has the policy. A new leader may have lost it.
     private func commit(_ change: Change, until end: Int64? = nil, _ done: @escaping () -> Void) {
-        let end = end ?? BootClock.now() + Self.commitTimeout.nanoseconds
+        let end = end ?? Deadline.after(Self.commitTimeout)
         if node.document?.backup == change.wanted { return done() }
         guard node.document?.backup == change.present else {
             return change.call.fail(.tryAgain, "another command has changed the backup settings meanwhile")
         }
-        request(.backup(.policy(change.wanted))) { [self] answer in
+        node.request(.backup(.policy(change.wanted))) { [self] answer in
             guard answer.verdict != .refused else { return change.call.conclude(answer) }
             guard BootClock.now() < end else {
                 let reason =
                     answer.reason ?? "the change is not committed yet: see `matriarch backup configure`"
                 return change.call.fail(.tryAgain, reason)
             }
-            loop.at(BootClock.now() + Duration.milliseconds(200).nanoseconds) {
+            loop.after(.milliseconds(200)) {
                 self.commit(change, until: end, done)
             }
         }

@@ -28,16 +28,19 @@ final class RepositoryTrials {
         }
     }
 
-    /// The limit of threads, which a repository that hangs keeps for good.
-    private static let mostAtOnce = 8
-
-    private let node: any NodeView
-    private let loop: EventLoop
     private let peers: PeerQuestions
-    private var running = 0
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+        self.peers = peers
+        let limit = BackgroundJob.Limit(8)
+        peers.serve(PeerRequests.repository) { trial, reply in
+            let instance = node.configuration.postgresInstance
+            BackgroundJob("repository test", on: loop).run(within: trial.step.limit, limit: limit) {
+                trial.run(on: instance)
+            } then: {
+                reply($0.get { .init(failure: "\($0)") })
+            }
+        }
     }
 
     func run(
@@ -46,54 +49,8 @@ final class RepositoryTrials {
     ) {
         var trial = trial
         trial.step = step
-        let me = node.settings.member.id
-        var told: [MemberID: RepositoryTrial.Outcome] = [:]
-        var partsLeft = members.contains(me) ? 2 : 1
-        let partEnded = {
-            partsLeft -= 1
-            if partsLeft == 0 { done(Results(outcomes: members.sorted().map { ($0.name, told[$0]) })) }
+        peers.askAll(members, PeerRequests.repository, trial, within: step.limit + .seconds(2)) { answers in
+            done(Results(outcomes: members.sorted().map { ($0.name, answers[$0]) }))
         }
-        if members.contains(me) {
-            work(trial) {
-                told[me] = $0
-                partEnded()
-            }
-        }
-        let matter = (try? ControlCall.json(trial)).map { String(decoding: $0, as: UTF8.self) }
-        peers.ask(.repository, about: matter, only: members, within: step.limit + .seconds(2)) { answers, _ in
-            for answer in answers {
-                told[answer.member] = try? JSONDecoder().decode(
-                    RepositoryTrial.Outcome.self, from: Data(answer.text.utf8))
-            }
-            partEnded()
-        }
-    }
-
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {
-        guard let trial = try? JSONDecoder().decode(RepositoryTrial.self, from: Data(matter.utf8)) else {
-            return
-        }
-        work(trial) { outcome in
-            if let json = try? ControlCall.json(outcome) { say(String(decoding: json, as: UTF8.self)) }
-        }
-    }
-
-    /// Runs a step on a short-lived thread.
-    private func work(_ trial: RepositoryTrial, _ done: @escaping (RepositoryTrial.Outcome) -> Void) {
-        guard running < Self.mostAtOnce else {
-            return done(.init(failure: "\(Self.mostAtOnce) earlier tests of a repository have not ended"))
-        }
-        let instance = node.configuration.postgresInstance
-        let limit = trial.step.limit
-        do {
-            let worker = try WorkerThread(name: "repository", loop: loop, capacity: 2)
-            defer { worker.stop(join: false) }
-            try worker.submit({ trial.run(on: instance) }, until: BootClock.now() + limit.nanoseconds) {
-                done($0 ?? .init(failure: "the test did not end within \(limit.milliseconds / 1000) s"))
-            }
-            // The thread counts until it gets here, however long after the timeout that is.
-            try worker.submit({}, then: { [weak self] in self?.running -= 1 })
-            running += 1
-        } catch { done(.init(failure: "\(error)")) }
     }
 }

@@ -23,12 +23,11 @@ final class RestoreHandler {
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
-    private var running = 0
-    /// Hands a command to the node. `Agent` sets it before anything else is called.
-    var request: NodeRequest = { _, _ in }
+    private let limit = BackgroundJob.Limit(mostAtOnce)
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.restore) { [unowned self] _, reply in mark(reply) }
     }
 
     func take(_ call: ControlCall) {
@@ -57,46 +56,31 @@ final class RestoreHandler {
         guard let primary = node.openPrimary else {
             return done(Answer(refusal: "the cluster has no primary that takes writes"))
         }
-        if primary == node.settings.member.id { return mark(done) }
         // A primary that is lost is not waited for as long as one that archives.
-        peers.ask(.clock, only: [primary], within: .seconds(3)) { [peers] answers, _ in
+        peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
             let silence = Answer(refusal: "the agent of the primary, \(primary), does not answer")
-            if answers.isEmpty { return done(silence) }
+            if clock == nil { return done(silence) }
             let limit = RestoreMark.patience + Self.catchingUp + .seconds(5)
-            peers.ask(.restore, only: [primary], within: limit) { answers, _ in
-                let json = Data((answers.first?.text ?? "").utf8)
-                done((try? JSONDecoder().decode(Answer.self, from: json)) ?? silence)
-            }
+            peers.ask(primary, PeerRequests.restore, "", within: limit) { done($0 ?? silence) }
         }
-    }
-
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {
-        mark { if let json = try? ControlCall.json($0) { say(String(decoding: json, as: UTF8.self)) } }
     }
 
     private func mark(_ done: @escaping (Answer) -> Void) {
-        let (me, instance) = (node.settings.member.id, node.configuration.postgresInstance)
+        let (me, instance) = (node.me, node.configuration.postgresInstance)
         guard node.openPrimary == me else {
             return done(Answer(refusal: "\(me) is not the primary any more"))
         }
-        guard running < Self.mostAtOnce else {
+        if limit.isReached {
             return done(Answer(refusal: "\(me) prepares \(Self.mostAtOnce) restores already"))
         }
-        do {
-            let worker = try WorkerThread(name: "restore", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit({ Result { try RestoreMark(on: instance) } }) { [weak self] result in
-                self?.running -= 1
-                switch result {
-                case .failure(let error): done(Answer(refusal: "\(me): \(error)"))
-                case .success(let mark) where mark.failure != nil: done(Answer(mark: mark))
-                case .success(let mark):
-                    let deadline = BootClock.now() + Self.catchingUp.nanoseconds
-                    self?.awaitFormerWAL(until: deadline) { done(Answer(mark: mark)) }
-                }
+        BackgroundJob("restore", on: loop).run(limit: limit, { try RestoreMark(on: instance) }) { [self] in
+            switch $0 {
+            case .failure(let error): done(Answer(refusal: "\(me): \(error)"))
+            case .success(let mark) where mark.failure != nil: done(Answer(mark: mark))
+            case .success(let mark):
+                awaitFormerWAL(until: Deadline.after(Self.catchingUp)) { done(Answer(mark: mark)) }
             }
-            running += 1
-        } catch { done(Answer(refusal: "\(me): \(error)")) }
+        }
     }
 
     /// Postgres' archiver sees only to this primary's own WAL. What is missing in the end shows as a gap.
@@ -108,7 +92,7 @@ final class RestoreHandler {
         if let upTo = node.status().archive?.upTo, upTo.timeline == timeline, upTo.lsn >= fork {
             return done()
         }
-        loop.at(BootClock.now() + Self.pollInterval.nanoseconds) { [weak self] in
+        loop.after(Self.pollInterval) { [weak self] in
             self?.awaitFormerWAL(until: deadline, done)
         }
     }

@@ -15,17 +15,6 @@ final class VerifyHandler {
     /// The rest after a scheduled test, during which its result reaches the document.
     private static let rest = Duration.seconds(60)
 
-    /// One search for a member, on behalf of a command or of the schedule.
-    private struct Errand {
-        let ticket = SecureRandom.key()
-        var members: [MemberID]
-        var refusals: [VerifyNews] = []
-        var silences = 0
-        let tell: (VerifyNews) -> Void
-        /// Gets the result, or the refusals of all members as one.
-        let done: (VerifyNews) -> Void
-    }
-
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
@@ -35,16 +24,14 @@ final class VerifyHandler {
     private var isCleaning = false
     /// No scheduled test begins before this time of `BootClock`.
     private var restsUntil: Int64 = 0
-    /// Hands a command to the node. `Agent` sets it before anything else is called.
-    var request: NodeRequest = { _, _ in }
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
-        restorer = RestoreHandler(node: node, loop: loop, peers: peers)
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, restorer: RestoreHandler) {
+        (self.node, self.loop, self.peers, self.restorer) = (node, loop, peers, restorer)
+        peers.serve(PeerRequests.verify) { [unowned self] ticket, reply in reply(work(on: ticket)) }
         removeLeftovers()
     }
 
-    private var me: MemberID { node.settings.member.id }
+    private var me: MemberID { node.me }
 
     func take(_ call: ControlCall) {
         guard let document = node.document, document.backup != nil else {
@@ -59,14 +46,10 @@ final class VerifyHandler {
             }
             members = [MemberID(name)]
         }
-        let tell = { (news: VerifyNews) in
-            if let json = try? ControlCall.json(news) { call.server?.send(call.id, data: Array(json)) }
+        test(on: members, tell: { call.send($0) }) { news in
+            guard let refusal = news.refusal else { return call.reply(news) }
+            call.fail(news.isLasting ? .refused : .tryAgain, refusal)
         }
-        pursue(
-            Errand(members: members, tell: tell) { news in
-                guard let refusal = news.refusal else { return call.reply(news) }
-                call.fail(news.isLasting ? .refused : .tryAgain, refusal)
-            })
     }
 
     /// Called after each step of the node, so it must cost next to nothing.
@@ -79,18 +62,17 @@ final class VerifyHandler {
         else { return }
         restsUntil = .max
         let rest = min(Self.rest, .seconds(policy.schedule.verifySeconds))
-        let errand = Errand(members: candidates(), tell: { _ in }) { [weak self] news in
-            guard let self else { return }
-            restsUntil = BootClock.now() + rest.nanoseconds
+        let done = { [self] (news: VerifyNews) in
+            restsUntil = Deadline.after(rest)
             guard let refusal = news.refusal else { return }
             Log.warning("the scheduled restore test was not made", [("reason", refusal)])
             guard news.isLasting else { return }
             let result = BackupVerification(
                 ended: WallClock.now().seconds, member: me.name, backup: nil, target: nil, failure: refusal)
-            request(.backup(.verified(result, repository: policy.repository.location))) { _ in }
+            node.request(.backup(.verified(result, repository: policy.repository.location))) { _ in }
         }
         // Not within the node's step.
-        loop.at(BootClock.now()) { [weak self] in self?.pursue(errand) }
+        loop.after(.zero) { [self] in test(on: candidates(), tell: { _ in }, done) }
     }
 
     /// The agent is about to exit. The test's processes end with it, and the next agent removes the files.
@@ -108,42 +90,36 @@ final class VerifyHandler {
         }
     }
 
-    private func pursue(_ errand: Errand) {
-        guard let member = errand.members.first else {
-            let reasons = errand.refusals.map { "\($0.member): \($0.refusal ?? "")" }.joined(separator: "; ")
+    /// Asks one member after the other, until one has made the test.
+    ///
+    /// - Parameter done: gets the result, or the refusals of all members as one.
+    private func test(
+        on members: [MemberID], after refusals: [VerifyNews] = [], tell: @escaping (VerifyNews) -> Void,
+        _ done: @escaping (VerifyNews) -> Void
+    ) {
+        guard let member = members.first else {
+            let reasons = refusals.map { "\($0.member): \($0.refusal ?? "")" }.joined(separator: "; ")
             let refusal =
                 "no member made the restore test: " + (reasons.isEmpty ? "none is started" : reasons)
-            let isLasting = !reasons.isEmpty && errand.refusals.allSatisfy(\.isLasting)
-            return errand.done(VerifyNews(member: me.name, refusal: refusal, isLasting: isLasting))
+            let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
+            return done(VerifyNews(member: me.name, refusal: refusal, isLasting: isLasting))
         }
-        if member == me { return heard(work(on: errand.ticket), of: member, errand) }
-        peers.ask(.verify, about: errand.ticket, only: [member]) { [weak self] answers, _ in
-            let news = answers.first.flatMap {
-                try? JSONDecoder().decode(VerifyNews.self, from: Data($0.text.utf8))
+        let ticket = SecureRandom.key()
+        peers.poll(PeerRequests.verify, next: { (member, ticket) }) { [self] answer, silences in
+            var news = answer ?? VerifyNews(member: member.name)
+            if news.result != nil {
+                done(news)
+                return nil
             }
-            self?.heard(news, of: member, errand)
+            if silences >= Self.mostSilences { news.refusal = "its agent does not answer" }
+            tell(news)
+            guard news.refusal != nil else { return Self.pollInterval }
+            test(on: Array(members.dropFirst()), after: refusals + [news], tell: tell, done)
+            return nil
         }
-    }
-
-    private func heard(_ answer: VerifyNews?, of member: MemberID, _ errand: Errand) {
-        var (errand, news) = (errand, answer ?? VerifyNews(member: member.name))
-        if news.result != nil { return errand.done(news) }
-        errand.silences = answer == nil ? errand.silences + 1 : 0
-        if errand.silences >= Self.mostSilences { news.refusal = "its agent does not answer" }
-        errand.tell(news)
-        if news.refusal != nil {
-            errand.refusals.append(news)
-            errand.members.removeFirst()
-            errand.silences = 0
-        }
-        loop.at(BootClock.now() + Self.pollInterval.nanoseconds) { [weak self] in self?.pursue(errand) }
     }
 
     // MARK: this member's tests
-
-    func answerPeer(_ matter: String, _ say: @escaping (String) -> Void) {
-        if let json = try? ControlCall.json(work(on: matter)) { say(String(decoding: json, as: UTF8.self)) }
-    }
 
     /// A new ticket begins a test, or joins the one that runs.
     private func work(on ticket: String) -> VerifyNews {
@@ -152,7 +128,7 @@ final class VerifyHandler {
             job.tickets.insert(ticket)
             return job.news
         }
-        let new = VerifyJob(node: node, loop: loop, request: request)
+        let new = VerifyJob(node: node, loop: loop)
         (new.tickets, job) = ([ticket], new)
         restorer.prepare(new.start)
         return new.news
@@ -161,11 +137,10 @@ final class VerifyHandler {
     private func removeLeftovers() {
         let test = Verify(node.configuration.postgresInstance, member: me.name)
         guard test.hasLeftovers else { return }
-        do {
-            let worker = try WorkerThread(name: "verify", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit({ test.removeLeftovers() }) { [weak self] in self?.isCleaning = false }
-            isCleaning = true
-        } catch { Log.warning("the files of a restore test can't be removed", [("error", "\(error)")]) }
+        isCleaning = true
+        BackgroundJob("verify", on: loop).run({ test.removeLeftovers() }) { [self] result in
+            isCleaning = false
+            result.get { Log.warning("the files of a restore test can't be removed", [("error", "\($0)")]) }
+        }
     }
 }

@@ -11,21 +11,18 @@ final class AccessHandler {
     /// The time for a member's trial. Its peers wait a second longer.
     private static let trialTimeout = Duration.seconds(12)
     private static let questionTimeout = Duration.seconds(4)
-    /// The limit of threads for each of trials and questions, which any user may ask.
-    private static let mostAtOnce = 8
 
     private typealias Trials = [(member: String, trial: AccessTrial)]
 
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
-    /// The number of threads by their name.
-    private var running: [String: Int] = [:]
+    /// Any user may ask a question.
+    private let limits = (questions: BackgroundJob.Limit(8), trials: BackgroundJob.Limit(8))
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        self.node = node
-        self.loop = loop
-        self.peers = peers
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.access) { [unowned self] in test($0, $1) }
     }
 
     private var policy: AccessPolicy? { node.document?.wantedAccess }
@@ -37,15 +34,6 @@ final class AccessHandler {
         ]
         guard let handler = handlers[call.command] else { return call.fail(.usage, "no such command") }
         handler(call)
-    }
-
-    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {
-        guard let policy = try? JSONDecoder().decode(AccessPolicy.self, from: Data(matter.utf8)) else {
-            return
-        }
-        test(policy) { trial in
-            if let json = try? ControlCall.json(trial) { reply(String(decoding: json, as: UTF8.self)) }
-        }
     }
 
     // MARK: telling
@@ -81,7 +69,11 @@ final class AccessHandler {
         guard node.configuration.nodeKind == .data else {
             return call.fail(.refused, "a witness has no Postgres: run this on a data member")
         }
-        work("access question", within: Self.questionTimeout, question) { result in
+        let instance = node.configuration.postgresInstance
+        BackgroundJob("access question", on: loop).run(within: Self.questionTimeout, limit: limits.questions)
+        {
+            try question(instance)
+        } then: { result in
             switch result {
             case .success(let answer): call.reply(answer)
             case .failure(let error): call.fail(.tryAgain, "this node's Postgres can't be asked: \(error)")
@@ -108,8 +100,7 @@ final class AccessHandler {
 
     /// The command line sends the content of the files in place of the operand.
     private func set(_ call: ControlCall) {
-        let matter = Data((call.arguments["file"] ?? "").utf8)
-        guard let proposal = try? JSONDecoder().decode(AccessProposal.self, from: matter) else {
+        guard let proposal: AccessProposal = JSON.read(from: (call.arguments["file"] ?? "").utf8) else {
             return call.fail(.usage, "the rules are not understood; are agent and command of one version?")
         }
         let wanted: AccessPolicy
@@ -153,22 +144,11 @@ final class AccessHandler {
 
     /// Has each data member try the rules. One that does not answer gets an obstacle.
     private func testEverywhere(_ policy: AccessPolicy, _ done: @escaping (Trials) -> Void) {
-        let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []
-        let reachable = node.status().members.filter(\.reachable).map(\.name)
-        let me = node.configuration.nodeName
-        let matter = (try? ControlCall.json(policy)).map { String(decoding: $0, as: UTF8.self) }
-        test(policy) { [peers] own in
-            if own.objection != nil { return done([(me, own)]) }
-            let asked = holders.filter { reachable.contains($0.name) }
-            peers.ask(.access, about: matter, only: asked, within: Self.trialTimeout + .seconds(1)) {
-                answers, _ in
-                var told = [me: own]
-                for answer in answers {
-                    told[answer.member.name] = try? JSONDecoder().decode(
-                        AccessTrial.self, from: Data(answer.text.utf8))
-                }
-                done(holders.map { ($0.name, told[$0.name] ?? AccessTrial(obstacle: "it does not answer")) })
-            }
+        let (me, holders, reachable) = (node.me, node.dataMembers, node.status().members.filter(\.reachable))
+        let asked = holders.filter { member in member == me || reachable.contains { $0.name == member.name } }
+        peers.askAll(asked, PeerRequests.access, policy, within: Self.trialTimeout + .seconds(1)) { answers in
+            if let own = answers[me], own.objection != nil { return done([(me.name, own)]) }
+            done(holders.map { ($0.name, answers[$0] ?? AccessTrial(obstacle: "it does not answer")) })
         }
     }
 
@@ -176,33 +156,11 @@ final class AccessHandler {
         let configuration = node.configuration
         guard configuration.nodeKind == .data else { return done(AccessTrial(obstacle: "it is a witness")) }
         let isPooled = configuration.proxyPoolerPort != 0 || configuration.pgbouncerSocket != nil
-        work("access trial", within: Self.trialTimeout, { $0.trial(of: policy, isPooled: isPooled) }) {
-            result in
-            switch result {
-            case .success(let trial): done(trial)
-            case .failure(let error): done(AccessTrial(obstacle: "\(error)"))
-            }
+        let instance = configuration.postgresInstance
+        BackgroundJob("access trial", on: loop).run(within: Self.trialTimeout, limit: limits.trials) {
+            instance.trial(of: policy, isPooled: isPooled)
+        } then: {
+            done($0.get { AccessTrial(obstacle: "\($0)") })
         }
-    }
-
-    /// Runs a job on a short-lived thread, since a disk or Postgres may hang.
-    private func work<Answer: Sendable>(
-        _ name: String, within time: Duration, _ job: @escaping @Sendable (PostgresInstance) throws -> Answer,
-        _ done: @escaping (Result<Answer, any Error>) -> Void
-    ) {
-        guard running[name, default: 0] < Self.mostAtOnce else {
-            return done(.failure(PostgresError(.refused, "the \(name)", "\(Self.mostAtOnce) are under way")))
-        }
-        let instance = node.configuration.postgresInstance
-        do {
-            let worker = try WorkerThread(name: name, loop: loop, capacity: 2)
-            defer { worker.stop(join: false) }
-            try worker.submit({ Result { try job(instance) } }, until: BootClock.now() + time.nanoseconds) {
-                done($0 ?? .failure(PostgresError(.timedOut, "the \(name)")))
-            }
-            // The thread counts until it gets here, however long after the timeout that is.
-            try worker.submit({}, then: { [weak self] in self?.running[name, default: 1] -= 1 })
-            running[name, default: 0] += 1
-        } catch { done(.failure(error)) }
     }
 }

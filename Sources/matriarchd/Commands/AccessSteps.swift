@@ -27,7 +27,7 @@ struct AccessSteps {
         let between = AccessPolicy.aliased(needsAliases ? present : wanted)
         request(.secure(.access(between))) { answer in
             guard answer.verdict == .accepted else { return done(answer) }
-            finish(after: between, answer, until: BootClock.now() + Self.timeout.nanoseconds, done)
+            finish(after: between, answer, until: Deadline.after(Self.timeout), done)
         }
     }
 
@@ -45,12 +45,12 @@ struct AccessSteps {
         let pending = node.status().security?.pending ?? []
         if present == between, pending.isEmpty { return request(.secure(.access(wanted)), done) }
         guard BootClock.now() >= limit else {
-            loop.at(BootClock.now() + Self.pollInterval.nanoseconds) {
+            loop.after(Self.pollInterval) {
                 finish(after: between, first, until: limit, done)
             }
             return
         }
-        let names = present == between ? pending.joined(separator: ", ") : node.settings.member.id.name
+        let names = present == between ? pending.joined(separator: ", ") : node.me.name
         guard needsAliases else {
             var answer = first
             answer.lines.append(

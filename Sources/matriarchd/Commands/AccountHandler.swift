@@ -21,6 +21,10 @@ final class AccountHandler {
         self.peers = peers
         jobs = AccountJobs(node: node, loop: loop)
         sessions = RelayedSessions(node: node, loop: loop)
+        peers.serve(PeerRequests.accounts) { [unowned self] payload, reply in
+            guard let step = step(in: payload) else { return reply(AccountProgress(.olderAgent)) }
+            step.take(reply)
+        }
     }
 
     private struct Step {
@@ -30,10 +34,10 @@ final class AccountHandler {
     }
 
     private func step(in matter: String) -> Step? {
-        if let step: RelayStep = Self.decoded(matter) {
+        if let step: RelayStep = JSON.read(from: matter.utf8) {
             return Step(member: step.member, ticket: step.ticket) { [sessions] in sessions.take(step, $0) }
         }
-        guard let step: AccountStep = Self.decoded(matter) else { return nil }
+        guard let step: AccountStep = JSON.read(from: matter.utf8) else { return nil }
         return Step(member: step.member, ticket: step.ticket) { [jobs] in jobs.take(step, $0) }
     }
 
@@ -49,29 +53,15 @@ final class AccountHandler {
             progress.member = member.name
             call.reply(progress)
         }
-        if member == node.settings.member.id { return step.take(reply) }
         if step.ticket == nil, isOlder(member) { return reply(AccountProgress(.olderAgent)) }
-        peers.ask(.accounts, about: matter, only: [member], within: Self.timeout) { answers, _ in
-            let silence = AccountProgress(.silent, "the agent of \(member) does not answer")
-            reply(answers.first.flatMap { Self.decoded($0.text) } ?? silence)
+        peers.ask(member, PeerRequests.accounts, matter, within: Self.timeout) {
+            reply($0 ?? AccountProgress(.silent, "the agent of \(member) does not answer"))
         }
-    }
-
-    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {
-        let say = { (progress: AccountProgress) in
-            if let json = try? ControlCall.json(progress) { reply(String(decoding: json, as: UTF8.self)) }
-        }
-        guard let step = step(in: matter) else { return say(AccountProgress(.olderAgent)) }
-        step.take(say)
     }
 
     /// Releases before 0.3 ignore the question.
     private func isOlder(_ member: MemberID) -> Bool {
         let version = node.status().members.first { $0.name == member.name }?.agentVersion ?? ""
         return version.hasPrefix("0.1.") || version.hasPrefix("0.2.")
-    }
-
-    private static func decoded<Value: Decodable>(_ json: String) -> Value? {
-        try? JSONDecoder().decode(Value.self, from: Data(json.utf8))
     }
 }

@@ -1,5 +1,6 @@
 import Config
 import Consensus
+import Control
 import FoundationEssentials
 import Platform
 import Postgres
@@ -50,7 +51,7 @@ final class AccountJobs {
         if case .unused = job.state { start(job, step.request) }
         guard job.isRunning else { return reply(Self.progress(job.state, from: step.offset)) }
         job.wake.take()?()
-        let timer = loop.at(BootClock.now() + Self.longestWait.nanoseconds) { job.wake.take()?() }
+        let timer = loop.after(Self.longestWait) { job.wake.take()?() }
         job.wake = { [loop, unowned job] in
             loop.cancel(timer)
             reply(Self.progress(job.state, from: step.offset))
@@ -83,7 +84,7 @@ final class AccountJobs {
     }
 
     private func forgetLater(_ ticket: String) {
-        loop.at(BootClock.now() + Self.keepFor.nanoseconds) { [weak self] in
+        loop.after(Self.keepFor) { [weak self] in
             guard let self, let job = jobs[ticket] else { return }
             let isWanted = job.isRunning || BootClock.now() - job.askedAt < Self.keepFor.nanoseconds
             if isWanted { forgetLater(ticket) } else { jobs[ticket] = nil }
@@ -94,13 +95,13 @@ final class AccountJobs {
 
     /// Why this node may not do it now; nil when it may.
     private func obstacle(to request: AccountRequest) -> String? {
-        let me = node.settings.member.id
+        let me = node.me
         if request.action == .endSessions || node.openPrimary == me { return nil }
         return "\(me) is not a primary that takes writes"
     }
 
     private func start(_ job: Job, _ request: AccountRequest) {
-        let me = node.settings.member.id
+        let me = node.me
         if let reason = obstacle(to: request) { return job.end(as: .declined(reason)) }
         guard let document = node.document else { return job.end(as: .declined("\(me) is in no cluster")) }
         guard jobs.values.count(where: \.isRunning) < Self.mostAtOnce else {
@@ -117,7 +118,7 @@ final class AccountJobs {
                 return job.end(as: .declined(reason))
             }
             // An outcome that can't be encoded is empty, which the command line reports as unreadable.
-            onThread(of: job, { (try? JSONEncoder().encode(accounts.perform(request))) ?? Data() }) {
+            onThread(of: job, { Data((try? JSON.bytes(of: accounts.perform(request))) ?? []) }) {
                 job.end(as: .finished($0))
             }
         }
@@ -126,10 +127,8 @@ final class AccountJobs {
     private func onThread<Value: Sendable>(
         of job: Job, _ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void
     ) {
-        do {
-            let worker = try WorkerThread(name: "accounts", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit(work, then: then)
-        } catch { job.end(as: .declined("\(error)")) }
+        BackgroundJob("accounts", on: loop).run(work) { result in
+            do { then(try result.get()) } catch { job.end(as: .declined("\(error)")) }
+        }
     }
 }

@@ -10,7 +10,7 @@ final class CertificateHandler {
     /// Any local user may ask, so the control thread signs once for each key.
     private var made: (key: String, certificate: String)?
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) { self.node = node }
+    init(node: any NodeView) { self.node = node }
 
     func take(_ call: ControlCall) {
         guard let document = node.document else {

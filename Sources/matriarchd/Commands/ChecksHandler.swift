@@ -18,7 +18,10 @@ final class ChecksHandler {
     /// Nil on a witness.
     var watch: ReadinessWatch?
 
-    init(node: any NodeView, peers: PeerQuestions) { (self.node, self.peers) = (node, peers) }
+    init(node: any NodeView, peers: PeerQuestions) {
+        (self.node, self.peers) = (node, peers)
+        peers.serve(PeerRequests.checks) { [unowned self] in own(Depth(rawValue: $0) ?? .known, $1) }
+    }
 
     func take(_ call: ControlCall) {
         let all = node.status().members
@@ -48,31 +51,13 @@ final class ChecksHandler {
     private func collect(
         from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
     ) {
-        let me = node.configuration.nodeName
-        var lists: [String: [MemberCheck]] = [:]
-        var open = 2
-        let conclude = {
-            open -= 1
-            guard open == 0 else { return }
-            done(
-                members.isEmpty ? lists[me] ?? [] : members.flatMap { lists[$0.name] ?? Self.unasked($0) })
-        }
-        own(members.contains { $0.name == me } ? depth : .known) { list in
-            lists[me] = list
-            conclude()
-        }
-        let asked = members.filter { $0.reachable && !Self.isTooOld($0) }.map { MemberID($0.name) }
+        if members.isEmpty { return done(node.checkList()) }
+        let asked = members.filter { $0.name == node.me.name || $0.reachable && !Self.isTooOld($0) }
         let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
-        peers.ask(.checks, about: depth.rawValue, only: asked, within: timeout) { answers, _ in
-            for (member, list) in PeerQuestions.Answer.decoded(answers, as: [MemberCheck].self).values {
-                lists[member.name] = list
-            }
-            conclude()
+        peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
+            answers in
+            done(members.flatMap { answers[MemberID($0.name)] ?? Self.unasked($0) })
         }
-    }
-
-    func answerPeer(_ depth: String, _ reply: @escaping ([MemberCheck]) -> Void) {
-        own(Depth(rawValue: depth) ?? .known, reply)
     }
 
     private func own(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {

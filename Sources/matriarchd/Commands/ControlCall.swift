@@ -12,21 +12,21 @@ struct ControlCall {
     let id: ControlRequestID
     weak var server: ControlServer?
 
-    /// Encodes a value as the HTTP endpoints do, with sorted keys.
-    static func json(_ value: some Encodable) throws -> Data {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return try encoder.encode(value)
+    /// Sends a line or a value ahead of the end.
+    func tell(_ line: String) { server?.send(id, line: line) }
+
+    @discardableResult
+    func send(_ value: some Encodable) -> Bool {
+        guard let json = try? JSON.bytes(of: value) else {
+            fail(.refused, "the answer can't be encoded as JSON")
+            return false
+        }
+        server?.send(id, data: json)
+        return true
     }
 
     /// Ends the request with a value.
-    func reply(_ value: some Encodable) {
-        guard let json = try? Self.json(value) else {
-            return fail(.refused, "the answer can't be encoded as JSON")
-        }
-        server?.send(id, data: Array(json))
-        server?.finish(id, .done)
-    }
+    func reply(_ value: some Encodable) { if send(value) { server?.finish(id, .done) } }
 
     func fail(_ code: ExitCode, _ reason: String?) { server?.finish(id, code, reason: reason) }
 

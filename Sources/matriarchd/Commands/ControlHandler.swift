@@ -1,7 +1,6 @@
 import Config
 import Consensus
 import Control
-import FoundationEssentials
 import HTTP
 import Platform
 import Postgres
@@ -19,8 +18,8 @@ final class ControlHandler: ControlServerDelegate {
     private let request: NodeRequest
     private let ownUser = OwnUser.name
     private var server: ControlServer?
-    /// How often the other members are asked for events while a client follows, in nanoseconds.
-    private static let followEvery: Int64 = 1_000_000_000
+    /// How often the other members are asked for events while a client follows.
+    private static let followEvery = Duration.seconds(1)
 
     private var followers: [ControlRequestID: EventFollower] = [:]
     private var isAsking = false
@@ -84,7 +83,7 @@ final class ControlHandler: ControlServerDelegate {
         case .passwordRotate, .secretRotate: helpers.rotation.take(call)
         case .accountRequest: helpers.accounts.take(call)
         case .backupConfigure: helpers.backups.repository.take(call)
-        case .backupCreate, .backupList: helpers.backups.keeper.take(call)
+        case .backupCreate, .backupList: helpers.backups.handler.take(call)
         case .backupVerify: helpers.backups.verifier.take(call)
         case .restore: helpers.backups.restorer.take(call)
         case .upgrade: helpers.upgrade.take(call)
@@ -245,7 +244,7 @@ final class ControlHandler: ControlServerDelegate {
     private func askAgain() {
         guard !isAsking, !followers.isEmpty else { return }
         isAsking = true
-        loop.at(BootClock.now() + ControlHandler.followEvery) { [weak self] in
+        loop.after(Self.followEvery) { [weak self] in
             self?.helpers.peers.gatherEvents { [weak self] events, _ in
                 guard let self else { return }
                 for id in Array(followers.keys) {
@@ -258,8 +257,7 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
-        guard let json = try? ControlCall.json(event) else { return }
-        server?.send(id, data: Array(json))
+        if let json = try? JSON.bytes(of: event) { server?.send(id, data: json) }
     }
 
     private func failover(_ call: ControlCall) {
@@ -276,7 +274,7 @@ final class ControlHandler: ControlServerDelegate {
                 call.conclude(answer)
             }
             wish.mayWait = call.arguments["dry-run"] == nil && call.arguments["no-wait"] == nil
-            wish.progress = { call.server?.send(call.id, line: "INFO: " + $0) }
+            wish.progress = { call.tell("INFO: " + $0) }
             wish.isWanted = { [self] in switching.contains(call.id) }
             helpers.switchovers.submit(wish)
         }
@@ -324,9 +322,7 @@ final class ControlHandler: ControlServerDelegate {
     private func configure(_ call: ControlCall) {
         do throws(SettingsRefusal) {
             let change = try SettingsChange(call.arguments)
-            helpers.settings.change(change, request: request) { answer in
-                call.conclude(answer)
-            }
+            helpers.settings.change(change, call.conclude)
         } catch { call.fail(.usage, error.description) }
     }
 

@@ -26,7 +26,7 @@ final class Doctor {
     private static let fileBudget = Duration.milliseconds(1500)
     /// The time for all checks of one node. Its peers wait a second longer.
     private static let timeout = Duration.seconds(6)
-    private static let connectTime: Int64 = 1_000_000_000
+    private static let connectTime = Duration.seconds(1)
     /// With more clock skew than this, in milliseconds, two nodes' logs and events can't be read side by
     /// side.
     private static let clockTolerance: Int64 = 500
@@ -44,6 +44,8 @@ final class Doctor {
         self.peers = peers
         self.network = network
         worker = try WorkerThread(name: "examiner", loop: loop, capacity: Doctor.capacity)
+        peers.serve(PeerRequests.clock) { _, reply in reply(ClockReading()) }
+        peers.serve(PeerRequests.findings) { [unowned self] _, reply in examineNode(reply) }
     }
 
     // MARK: this node
@@ -68,7 +70,7 @@ final class Doctor {
         do {
             try worker.submit(
                 { Doctor.slowFindings(configuration, members) + secret() },
-                until: BootClock.now() + Doctor.timeout.nanoseconds, then: conclude)
+                until: Deadline.after(Doctor.timeout), then: conclude)
         } catch { conclude(nil) }
     }
 
@@ -147,7 +149,7 @@ final class Doctor {
     private static func postgresPortFindings(_ members: [Member], but name: String) -> [Finding] {
         let others = members.filter { $0.kind == .data && $0.id.name != name }
         let probes = others.map { PortProbe($0.address, UInt16(clamping: $0.postgresPort)) }
-        let deadline = BootClock.now() + connectTime
+        let deadline = Deadline.after(connectTime)
         return zip(others, probes).compactMap { member, probe in
             guard let reason = probe.refusal(until: deadline) else { return nil }
             let port = member.postgresPort
@@ -162,15 +164,12 @@ final class Doctor {
     /// Collects the findings of all members, and reports those that did not answer.
     func examineCluster(_ done: @escaping ([Finding]) -> Void) {
         let status = node.status()
-        peers.ask(.clock) { [weak self] clocks, _ in
-            guard let self else { return }
+        peers.askAll(peers.others, PeerRequests.clock, "") { [self] clocks in
             let drift = Doctor.clockFindings(clocks, beside: node.configuration.nodeName)
-            let limit = Doctor.timeout + .seconds(1)
-            examineNode { [weak self] mine in
-                self?.peers.ask(.findings, within: limit) { answers, silent in
-                    let others = Doctor.findings(in: answers, silent: silent)
-                    let timed = clocks.filter { Doctor.reading(in: $0) != nil }.map(\.member)
-                    let untimed = answers.map(\.member).filter { !timed.contains($0) }.map {
+            examineNode { [peers] mine in
+                peers.askAll(peers.others, PeerRequests.findings, "", within: Doctor.timeout + .seconds(1)) {
+                    let others = Doctor.findings(in: $0)
+                    let untimed = $0.all.map(\.member).filter { clocks[$0] == nil }.map {
                         Finding(
                             .note, "clock", "its clock was not compared: no answer came in time",
                             node: $0.name)
@@ -183,12 +182,11 @@ final class Doctor {
     }
 
     /// The members' findings, and one for each member whose findings are not known.
-    static func findings(in answers: [PeerQuestions.Answer], silent: [String]) -> [Finding] {
-        let (told, unreadable) = PeerQuestions.Answer.decoded(answers, as: [Finding].self)
+    static func findings(in answers: PeerQuestions.Answers<[Finding]>) -> [Finding] {
         let missing =
-            silent.map { ($0, "did not answer") }
-            + unreadable.map { ($0, "gave an answer that can't be read") }
-        return told.flatMap(\.value)
+            answers.silent.map { ($0, "did not answer") }
+            + answers.unreadable.map { ($0, "gave an answer that can't be read") }
+        return answers.all.flatMap(\.value)
             + missing.map { name, reason in
                 Finding(
                     .warning, "doctor", "its agent \(reason): only what other members see of it is shown",
@@ -196,19 +194,14 @@ final class Doctor {
             }
     }
 
-    private static func reading(in answer: PeerQuestions.Answer) -> ClockReading? {
-        try? JSONDecoder().decode(ClockReading.self, from: Data(answer.text.utf8))
-    }
-
-    static func clockFindings(
-        _ answers: [PeerQuestions.Answer], beside name: String
-    ) -> [Finding] {
+    static func clockFindings(_ answers: PeerQuestions.Answers<ClockReading>, beside name: String)
+        -> [Finding]
+    {
         let (mine, now) = (ClockReading().milliseconds, BootClock.now())
-        return answers.compactMap { answer in
-            guard let theirs = reading(in: answer) else { return nil }
+        return answers.all.compactMap { answer in
             // The peer read its clock about half a round trip before the answer arrived.
             let age = (now - answer.arrivedAt + answer.took / 2) / 1_000_000
-            let offset = theirs.milliseconds + age - mine
+            let offset = answer.value.milliseconds + age - mine
             guard abs(offset) > clockTolerance else { return nil }
             let way = offset > 0 ? "ahead of" : "behind"
             return Finding(

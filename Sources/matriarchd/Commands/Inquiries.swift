@@ -10,35 +10,32 @@ import Supervision
 final class Inquiries {
     /// The time for a query to Postgres. A question to a peer gets twice as long.
     private static let budget = Duration.seconds(1)
-    /// The limit of threads, which is needed because any user may run `config show`.
-    private static let mostAtOnce = 8
 
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
-    private var running = 0
+    /// Any user may run `config show`.
+    private let limit = BackgroundJob.Limit(8)
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        self.node = node
-        self.loop = loop
-        self.peers = peers
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.settings) { [unowned self] _, reply in
+            query({ try $0.memberSettings(within: Self.budget) }, reply)
+        }
+        peers.serve(PeerRequests.unlogged) { [unowned self] _, reply in
+            query({ $0.unloggedWarnings(within: Self.budget) }, reply)
+        }
     }
 
     /// The settings of each data member that answers.
     func settings(_ done: @escaping (SettingsComparison) -> Void) {
         guard let document = node.document else { return done(SettingsComparison()) }
-        let holders = document.members.filter { $0.kind == .data }.map(\.id)
-        let me = node.configuration.nodeName
-        ownSettings { [peers] own in
-            peers.ask(.settings, only: holders, within: Inquiries.budget * 2) { answers, _ in
-                var told = [me: own]
-                for answer in answers { told[answer.member.name] = Inquiries.decoded(answer) }
-                let members = holders.map { ($0.name, told[$0.name] ?? nil) }
-                done(
-                    SettingsComparison(
-                        shared: document.postgresSettings, members: members,
-                        hasBackups: document.backup != nil))
-            }
+        let holders = node.dataMembers
+        peers.askAll(holders, PeerRequests.settings, "", within: Self.budget * 2) { answers in
+            let members = holders.map { ($0.name, answers[$0] ?? nil) }
+            done(
+                SettingsComparison(
+                    shared: document.postgresSettings, members: members, hasBackups: document.backup != nil))
         }
     }
 
@@ -49,53 +46,29 @@ final class Inquiries {
             "unlogged tables, which a switchover empties, were not looked for: "
                 + "\(primary) did not answer in time"
         ]
-        if primary.name == node.configuration.nodeName { return ownUnlogged { done($0 ?? unknown) } }
-        peers.ask(.unlogged, only: [primary], within: Inquiries.budget * 2) { answers, _ in
-            done(answers.first.flatMap(Inquiries.decoded) ?? unknown)
+        peers.ask(primary, PeerRequests.unlogged, "", within: Self.budget * 2) {
+            done($0.flatMap(\.self) ?? unknown)
         }
-    }
-
-    /// The answer is nil when Postgres can't be queried.
-    func ownSettings(_ done: @escaping ([MemberSetting]?) -> Void) {
-        ask({ try $0.memberSettings(within: Inquiries.budget) }, done)
     }
 
     func ownTunedSettings(_ done: @escaping ([TunedSetting]?) -> Void) {
-        ask({ try $0.tunedSettings(within: Inquiries.budget) }, done)
+        query({ try $0.tunedSettings(within: Self.budget) }, done)
     }
 
-    func ownUnlogged(_ done: @escaping ([String]?) -> Void) {
-        ask({ $0.unloggedWarnings(within: Inquiries.budget) }, done)
-    }
-
-    private static func decoded<Item: Decodable>(_ answer: PeerQuestions.Answer) -> [Item]? {
-        try? JSONDecoder().decode([Item].self, from: Data(answer.text.utf8))
-    }
-
-    private func ask<Answer: Sendable>(
+    /// The answer is nil when Postgres can't be queried.
+    private func query<Answer: Sendable>(
         _ question: @escaping @Sendable (PostgresInstance) throws -> Answer,
         _ done: @escaping (Answer?) -> Void
     ) {
-        guard node.configuration.nodeKind == .data, running < Inquiries.mostAtOnce else {
-            return done(nil)
-        }
+        guard node.configuration.nodeKind == .data, !limit.isReached else { return done(nil) }
         let instance = node.configuration.postgresInstance
-        let conclude = { (result: Result<Answer, any Error>?) in
-            do { done(try result?.get()) } catch {
+        BackgroundJob("inquiry", on: loop).run(within: Self.budget * 1.5, limit: limit) {
+            try question(instance)
+        } then: { result in
+            do { done(try result.get()) } catch {
                 Log.info("the agent can't query Postgres", [("error", "\(error)")])
                 done(nil)
             }
         }
-        do {
-            let worker = try WorkerThread(name: "inquiry", loop: loop, capacity: 2)
-            defer { worker.stop(join: false) }
-            // A disk that hangs keeps the thread, and nobody waits for it.
-            try worker.submit(
-                { Result { try question(instance) } },
-                until: BootClock.now() + (Inquiries.budget * 1.5).nanoseconds, then: conclude)
-            // The thread counts until it gets here, however long after the timeout that is.
-            try worker.submit({}, then: { [weak self] in self?.running -= 1 })
-            running += 1
-        } catch { conclude(.failure(error)) }
     }
 }

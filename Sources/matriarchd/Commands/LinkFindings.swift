@@ -15,7 +15,7 @@ struct LinkFindings {
 
     /// Only the primary reports these, because they are about the whole cluster.
     private func replicationFindings(_ members: [Member]) -> [Finding] {
-        guard let document = node.document, document.primary?.member == node.settings.member.id,
+        guard let document = node.document, document.primary?.member == node.me,
             members.count(where: { $0.kind == .data }) > 1, document.security?.tls.isUsed != true,
             node.configuration.replicationCertificates == .off
         else { return [] }
@@ -54,7 +54,7 @@ struct LinkFindings {
 
     /// Each pair of agents has two links, one opened by either side: so both directions are known here.
     private func linkFindings(_ members: [Member]) -> [Finding] {
-        let others = members.filter { $0.id != node.settings.member.id }
+        let others = members.filter { $0.id != node.me }
         let there = Set(network.reachable.map(\.name))
         let here = Set(network.visitors.map(\.name))
         var findings: [Finding] = []

@@ -49,7 +49,7 @@ final class RelayedSessions {
     }
 
     private func open() -> AccountProgress {
-        let (me, configuration) = (node.settings.member.id, node.configuration)
+        let (me, configuration) = (node.me, node.configuration)
         guard node.openPrimary == me else {
             return AccountProgress(.notNow, "\(me) is not a primary that takes writes")
         }
@@ -83,7 +83,7 @@ final class RelayedSessions {
         do { try loop.watch(connection.fd, .read) { _ in connection.wake.take()?() } } catch {
             return reply(AccountProgress(.lastPart, "\(error)"))
         }
-        let timer = loop.at(BootClock.now() + AccountJobs.longestWait.nanoseconds) {
+        let timer = loop.after(AccountJobs.longestWait) {
             connection.wake.take()?()
         }
         connection.wake = { [loop, fd = connection.fd] in

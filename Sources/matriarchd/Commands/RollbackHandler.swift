@@ -1,6 +1,5 @@
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Postgres
 import Supervision
@@ -16,6 +15,7 @@ final class RollbackHandler {
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.rollback) { [unowned self] _, reply in test(reply) }
     }
 
     func take(_ call: ControlCall) {
@@ -40,33 +40,31 @@ final class RollbackHandler {
     ) {
         call.request(.upgrade(request: .rollBack(dryRun: dryRun))) { [self] answer in
             guard answer.verdict == .tryAgain, triesLeft > 0 else { return done(answer) }
-            loop.at(BootClock.now() + 500_000_000) {
+            loop.after(.milliseconds(500)) {
                 self.request(dryRun: dryRun, for: call, triesLeft: triesLeft - 1, done)
             }
         }
     }
 
     private func ask(_ reserve: MemberID, _ done: @escaping (SettingsTrial) -> Void) {
-        if reserve == node.settings.member.id { return test(done) }
         // An agent of release 0.3 does not know the question, and the way back must stay open.
         let version = node.status().members.first { $0.name == reserve.name }?.agentVersion
         if version?.hasPrefix("0.3.") == true { return done(SettingsTrial()) }
-        peers.ask(.rollback, only: [reserve], within: Self.trialTimeout + .seconds(1)) { answers, _ in
-            let (told, _) = PeerQuestions.Answer.decoded(answers, as: SettingsTrial.self)
-            done(told.first?.value ?? Self.untried("its agent does not answer"))
+        peers.ask(reserve, PeerRequests.rollback, "", within: Self.trialTimeout + .seconds(1)) {
+            done($0 ?? Self.untried("its agent does not answer"))
         }
     }
 
     /// On the reserve.
-    func test(_ done: @escaping (SettingsTrial) -> Void) {
+    private func test(_ done: @escaping (SettingsTrial) -> Void) {
         guard let document = node.document else { return done(Self.untried("it is in no cluster")) }
         let (instance, time) = (node.configuration.postgresInstance, Self.trialTimeout)
         let (settings, access) = (document.postgresSettings, document.wantedAccess)
-        do {
-            let worker = try WorkerThread(name: "rollback", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit({ instance.trialOfStart(with: settings, access, within: time) }, then: done)
-        } catch { done(Self.untried("\(error)")) }
+        BackgroundJob("rollback", on: loop).run({
+            instance.trialOfStart(with: settings, access, within: time)
+        }) {
+            done($0.get { Self.untried("\($0)") })
+        }
     }
 
     private static func untried(_ reason: String) -> SettingsTrial {

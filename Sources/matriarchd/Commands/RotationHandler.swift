@@ -13,7 +13,7 @@ final class RotationHandler {
 
     private let node: any NodeView
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) { self.node = node }
+    init(node: any NodeView) { self.node = node }
 
     func take(_ call: ControlCall) {
         guard let document = node.document else { return call.fail(.tryAgain, "no cluster yet") }

@@ -21,13 +21,12 @@ final class ScheduleKeeper {
 
     /// A command that is later than this, in seconds, is dropped: its maintenance window may be over.
     private static let mostLateness: Int64 = 600
-    /// The wall clock may be set at any moment, so it is read this often, in nanoseconds.
-    private static let interval: Int64 = 1_000_000_000
+    /// The wall clock may be set at any moment, so it is read this often.
+    private static let interval = Duration.seconds(1)
 
     private let node: any NodeView
     private let loop: EventLoop
     private let switchovers: SwitchoverWaits
-    var request: NodeRequest = { _, _ in }
     var tell: (EventRecord.Level, String) -> Void = { _, _ in }
 
     private var stage = Stage.idle
@@ -37,7 +36,7 @@ final class ScheduleKeeper {
         (self.node, self.loop, self.switchovers) = (node, loop, switchovers)
     }
 
-    private var me: MemberID { node.settings.member.id }
+    private var me: MemberID { node.me }
 
     /// Sees the node after a step. No timer runs while there is nothing to do.
     func follow() {
@@ -49,7 +48,7 @@ final class ScheduleKeeper {
         case .taking: pause /= 10
         case .switching: break
         }
-        timer = loop.at(BootClock.now() + pause) { [weak self] in
+        timer = loop.after(pause) { [weak self] in
             self?.timer = nil
             self?.act()
             self?.follow()
@@ -77,7 +76,7 @@ final class ScheduleKeeper {
             !document.isReleased
         else { return }
         stage = .waiting
-        request(.schedule(change: .take(command: command))) { [weak self] answer in
+        node.request(.schedule(change: .take(command: command))) { [weak self] answer in
             // After a refusal the next look finds the command again, unless it was cancelled.
             self?.stage = answer.document.map { .taking(command, $0) } ?? .idle
         }
@@ -139,16 +138,14 @@ final class ScheduleKeeper {
                 command, failure == nil ? .notice : .warning, failure.map { "failed: \($0)" } ?? "is done")
         }
         if let member = command.member {
-            return request(.restartPostgres(member)) { answer in
+            return node.request(.restartPostgres(member)) { answer in
                 conclude(answer.verdict == .accepted ? nil : answer.reason ?? "no reason given")
             }
         }
         let runtime = node.configuration.runtimeDirectory
-        do {
-            let worker = try WorkerThread(name: "restart", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit({ Self.restartAll(runtimeDirectory: runtime) }, then: conclude)
-        } catch { conclude("no thread can be started: \(error)") }
+        BackgroundJob("restart", on: loop).run({ Self.restartAll(runtimeDirectory: runtime) }) {
+            conclude($0.get { "\($0)" })
+        }
     }
 
     /// Runs `matriarch restart --rolling`, which bounds each of its steps and dies with this agent.

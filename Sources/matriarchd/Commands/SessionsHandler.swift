@@ -19,7 +19,7 @@ final class SessionsHandler {
     /// With the longest names, a page of either kind stays within the frame of a peer link.
     private static let backendsPerPage = 200
     private static let clientsPerPage = 1000
-    private static let proxyTime: Int64 = 2_000_000_000
+    private static let proxyTime = Duration.seconds(2)
     private static let pageTime = Duration.seconds(4)
 
     private let node: any NodeView
@@ -29,6 +29,15 @@ final class SessionsHandler {
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder) {
         (self.node, self.loop, self.peers, finder) = (node, loop, peers, clients)
+        peers.serve(PeerRequests.sessions) { [unowned self] question, reply in
+            let words = question.split(separator: " ", maxSplits: 1).map(String.init)
+            let place = words.dropFirst().first ?? ""
+            switch words.first.flatMap(Subject.init(rawValue:)) {
+            case .backends: ownBackends(after: Int32(place) ?? 0, reply)
+            case .clients: ownClients(after: place, reply)
+            case nil: break
+            }
+        }
     }
 
     func take(_ call: ControlCall) {
@@ -44,14 +53,6 @@ final class SessionsHandler {
         }
     }
 
-    func answerPeer(_ matter: String, _ reply: @escaping (String) -> Void) {
-        let words = matter.split(separator: " ", maxSplits: 1).map(String.init)
-        guard let subject = words.first.flatMap(Subject.init(rawValue:)) else { return }
-        ownPage(of: subject, after: words.dropFirst().first ?? "") { page in
-            if let json = try? ControlCall.json(page) { reply(String(decoding: json, as: UTF8.self)) }
-        }
-    }
-
     // MARK: Collecting
 
     private func sendBackends(
@@ -63,7 +64,7 @@ final class SessionsHandler {
             }
             var page = page
             page.isSecondLook = isSecondLook
-            Self.send(page, to: call)
+            call.send(page)
             if page.next == nil { done() }
         }
     }
@@ -74,7 +75,7 @@ final class SessionsHandler {
             pages(of: .clients, from: member.id) { page in
                 var page = page
                 if page.failure != nil { page.host = member.address }
-                Self.send(page, to: call)
+                call.send(page)
                 guard page.next == nil else { return }
                 left -= 1
                 if left == 0 { done() }
@@ -82,43 +83,21 @@ final class SessionsHandler {
         }
     }
 
-    private static func send(_ page: SessionPage, to call: ControlCall) {
-        guard let json = try? ControlCall.json(page) else {
-            return call.fail(.refused, "the answer can't be encoded as JSON")
-        }
-        call.server?.send(call.id, data: Array(json))
-    }
-
     /// Calls `each` with every page. The last one has no `next`, and may be a failure.
     private func pages(
         of subject: Subject, from member: MemberID, after place: String = "",
         _ each: @escaping (SessionPage) -> Void
     ) {
-        let take: (SessionPage) -> Void = { [self] page in
-            each(page)
-            if let next = page.next { pages(of: subject, from: member, after: next, each) }
-        }
-        if member == node.settings.member.id { return ownPage(of: subject, after: place, take) }
-        peers.ask(.sessions, about: "\(subject.rawValue) \(place)", only: [member], within: Self.pageTime) {
-            answers, _ in
-            let page = answers.first.flatMap {
-                try? JSONDecoder().decode(SessionPage.self, from: Data($0.text.utf8))
-            }
-            take(page ?? SessionPage(node: member.name, failure: "its agent does not answer, or is too old"))
+        peers.ask(member, PeerRequests.sessions, "\(subject.rawValue) \(place)", within: Self.pageTime) {
+            each($0 ?? SessionPage(node: member.name, failure: "its agent does not answer, or is too old"))
+            if let next = $0?.next { self.pages(of: subject, from: member, after: next, each) }
         }
     }
 
     // MARK: This node's pages
 
-    private func ownPage(of subject: Subject, after place: String, _ done: @escaping (SessionPage) -> Void) {
-        switch subject {
-        case .backends: ownBackends(after: Int32(place) ?? 0, done)
-        case .clients: ownClients(after: place, done)
-        }
-    }
-
     private func ownBackends(after pid: Int32, _ done: @escaping (SessionPage) -> Void) {
-        let name = node.settings.member.id.name
+        let name = node.me.name
         guard node.servedEpoch != nil else { return done(SessionPage(node: name, failure: "it is not open")) }
         finder.list(after: pid, limit: Self.backendsPerPage) { found in
             guard let found else { return done(SessionPage(node: name, failure: "Postgres does not answer")) }
@@ -134,9 +113,9 @@ final class SessionsHandler {
     }
 
     private func ownClients(after place: String, _ done: @escaping (SessionPage) -> Void) {
-        let (name, configuration) = (node.settings.member.id.name, node.configuration)
+        let (name, configuration) = (node.me.name, node.configuration)
         guard configuration.peerProxyPort != 0 else { return done(SessionPage(node: name)) }
-        let deadline = BootClock.now() + Self.proxyTime
+        let deadline = Deadline.after(Self.proxyTime)
         ProxiedClientFetch.run(in: configuration.runtimeDirectory, on: loop, until: deadline) { found in
             guard let found else {
                 return done(SessionPage(node: name, failure: "its proxy does not answer, or is too old"))

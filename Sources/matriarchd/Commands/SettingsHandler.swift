@@ -21,17 +21,6 @@ struct SettingsProposal: Codable {
         reset = change.reset
         isQuorum = change.mode.map { $0 != .off } ?? false
     }
-
-    init?(json: String) {
-        guard let proposal = try? JSONDecoder().decode(SettingsProposal.self, from: Data(json.utf8)) else {
-            return nil
-        }
-        self = proposal
-    }
-
-    var json: String? {
-        (try? JSONEncoder().encode(self)).map { String(decoding: $0, as: UTF8.self) }
-    }
 }
 
 /// `matriarch config`: the settings that the whole cluster shares. All members try new values of Postgres'
@@ -46,10 +35,8 @@ final class SettingsHandler {
     private let inquiries: Inquiries
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, inquiries: Inquiries) {
-        self.node = node
-        self.loop = loop
-        self.peers = peers
-        self.inquiries = inquiries
+        (self.node, self.loop, self.peers, self.inquiries) = (node, loop, peers, inquiries)
+        peers.serve(PeerRequests.trial) { [unowned self] in test($0, $1) }
     }
 
     // MARK: telling
@@ -96,32 +83,26 @@ final class SettingsHandler {
     // MARK: trying
 
     /// Tests whether this node's Postgres accepts the settings, on a worker thread, since Postgres may hang.
-    func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTrial) -> Void) {
+    private func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTrial) -> Void) {
         guard node.configuration.nodeKind == .data else { return done(SettingsTrial()) }
         let instance = node.configuration.postgresInstance
-        do {
-            let worker = try WorkerThread(name: "settings", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit(
-                {
-                    instance.trial(
-                        of: proposal.settings, reset: proposal.reset, isQuorum: proposal.isQuorum,
-                        tls: proposal.tls ?? TLSTrial(),
-                        within: SettingsHandler.timeout - .seconds(2))
-                }, then: done)
-        } catch {
-            var trial = SettingsTrial()
-            trial.objection = "the settings can't be tested: \(error)"
-            done(trial)
+        BackgroundJob("settings", on: loop).run {
+            instance.trial(
+                of: proposal.settings, reset: proposal.reset, isQuorum: proposal.isQuorum,
+                tls: proposal.tls ?? TLSTrial(), within: Self.timeout - .seconds(2))
+        } then: { result in
+            do { done(try result.get()) } catch {
+                var trial = SettingsTrial()
+                trial.objection = "the settings can't be tested: \(error)"
+                done(trial)
+            }
         }
     }
 
     // MARK: changing
 
-    /// Has all members try the change, then submits it through `request`.
-    func change(
-        _ change: SettingsChange, request: @escaping NodeRequest, _ done: @escaping (CommandAnswer) -> Void
-    ) {
+    /// Has all members try the change, then submits it.
+    func change(_ change: SettingsChange, _ done: @escaping (CommandAnswer) -> Void) {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
@@ -129,23 +110,18 @@ final class SettingsHandler {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
         let proposal = SettingsProposal(change, security: node.document?.security)
-        guard let matter = proposal.json else { return }
-        test(proposal) { [weak self, node, peers] own in
-            peers.ask(.trial, about: matter, within: SettingsHandler.timeout) { answers, silent in
-                // A witness has no Postgres to test with.
-                let holders = node.document?.members.filter { $0.kind == .data }.map(\.id) ?? []
-                let (me, kind) = (node.configuration.nodeName, node.configuration.nodeKind)
-                var trials: [(member: String, trial: SettingsTrial)] = kind == .data ? [(me, own)] : []
-                let (told, unreadable) = PeerQuestions.Answer.decoded(answers, as: SettingsTrial.self)
-                trials += told.filter { holders.contains($0.member) }.map { ($0.member.name, $0.value) }
-                self?.conclude(change, trials, silent + unreadable, request, done)
-            }
+        peers.askAll([node.me] + peers.others, PeerRequests.trial, proposal, within: Self.timeout) { [self] in
+            // A witness has no Postgres to test with. This member's own objection is told first.
+            let own = $0.all.filter { $0.member == node.me && node.configuration.nodeKind == .data }
+            let others = $0.all.filter { $0.member != node.me && node.dataMembers.contains($0.member) }
+            conclude(
+                change, (own + others).map { ($0.member.name, $0.value) }, $0.silent + $0.unreadable, done)
         }
     }
 
     private func conclude(
         _ change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], _ silent: [String],
-        _ request: NodeRequest, _ done: @escaping (CommandAnswer) -> Void
+        _ done: @escaping (CommandAnswer) -> Void
     ) {
         let given = Set(node.document?.postgresSettings.map(\.name) ?? [])
         if let answer = SettingsHandler.objection(to: change, trials, given: given) { return done(answer) }
@@ -153,7 +129,7 @@ final class SettingsHandler {
         let warning = node.document.flatMap {
             SettingsHandler.commitWarning(of: change, in: $0.durability.mode, shared: $0.postgresSettings)
         }
-        request(.configure(change)) { answer in
+        node.request(.configure(change)) { answer in
             var answer = answer
             if answer.verdict == .accepted, isOfPostgres {
                 answer.lines = SettingsHandler.qualified(answer.lines, of: change, trials, silent)

@@ -36,7 +36,6 @@ final class SwitchoverWaits {
     private let node: any NodeView
     private let loop: EventLoop
     private let backups: BackupHandler
-    var request: NodeRequest = { _, _ in }
     /// Records that a wish was given up.
     var tell: (String) -> Void = { _ in }
 
@@ -44,7 +43,7 @@ final class SwitchoverWaits {
         (self.node, self.loop, self.backups) = (node, loop, backups)
     }
 
-    private var me: MemberID { node.settings.member.id }
+    private var me: MemberID { node.me }
 
     /// Longer than the boot wait, which is a little more than a lease.
     private var timeout: Duration { max(.seconds(60), (node.document?.lease ?? .zero) * 2) }
@@ -59,7 +58,7 @@ final class SwitchoverWaits {
         if wish.mayWait, Agent.now() - wish.began < Self.arrivalTime, let absent = absentee(for: wish) {
             return wait(wish, for: "\(absent) is not reachable", atMost: Self.arrivalTime)
         }
-        request(wish.command) { [self] answer in
+        node.request(wish.command) { [self] answer in
             guard answer.verdict == .tryAgain else { return wish.done(answer) }
             let reason = answer.reason ?? "no reason given"
             guard wish.mayWait, !isOvertaken(wish) else { return giveUp(wish, reason) }

@@ -26,39 +26,22 @@ final class UpgradeHandler {
         var report: UpgradeReport?
     }
 
-    /// One command's round of the members.
-    private struct Errand {
-        let request: Request
-        let call: ControlCall
-        /// The members without a result, each with its unanswered questions in a row.
-        var silences: [MemberID: Int]
-        var report = UpgradeReport()
-
-        mutating func take(_ result: UpgradeReport, from member: MemberID) {
-            silences[member] = nil
-            report.seconds = result.seconds ?? report.seconds
-            for var finding in result.findings {
-                finding.node = member.name
-                report.findings.append(finding)
-            }
-        }
-    }
-
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
     let parcels: ParcelLink
-    private var isBusy = false
+    private let limit = BackgroundJob.Limit(1)
     /// The newest last. Two commands at once must each find their own.
     private var results: [(request: Request, report: UpgradeReport)] = []
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
         parcels = ParcelLink(node: node, loop: loop, peers: peers)
+        peers.serve(PeerRequests.upgradeCheck) { [unowned self] request, reply in reply(work(on: request)) }
         removeLeftovers()
     }
 
-    private var me: MemberID { node.settings.member.id }
+    private var me: MemberID { node.me }
 
     func take(_ call: ControlCall) {
         let (majors, programs) = (UpgradeCheck.majors, call.arguments["bin-directory"])
@@ -76,96 +59,72 @@ final class UpgradeHandler {
                 .upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
         if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
-        guard let document = node.document, let primary = node.openPrimary else {
+        guard let primary = node.openPrimary else {
             return call.fail(.tryAgain, "the cluster has no primary now: see `matriarch status`")
         }
         let request = Request(ticket: SecureRandom.key(), major: major, programs: programs, primary: primary)
-        let members = document.members.filter { $0.kind == .data }.map { ($0.id, 0) }
-        var errand = Errand(request: request, call: call, silences: Dictionary(members) { $1 })
-        for line in node.status().members where !line.reachable && errand.silences[MemberID(line.name)] != nil
-        {
-            let away = Finding(
-                .warning, "upgrade", "it is away, so it is not checked, and is cloned when it returns",
-                remedy: "install PostgreSQL \(major) there before it returns")
-            errand.take(UpgradeReport(findings: [away]), from: MemberID(line.name))
-        }
-        do {
-            pursue(errand, asking: String(decoding: try ControlCall.json(request), as: UTF8.self))
-        } catch { call.fail(.refused, "\(error)") }
+        check(request) { call.reply($0) }
     }
 
-    private func pursue(_ errand: Errand, asking text: String) {
-        peers.ask(.upgradeCheck, about: text, only: errand.silences.keys.sorted()) { [self] answers, _ in
-            var errand = errand
-            for (member, silences) in errand.silences {
-                let said = answers.first { $0.member == member }.flatMap {
-                    try? JSONDecoder().decode(Answer.self, from: Data($0.text.utf8))
-                }
-                let answer = member == me ? work(on: errand.request) : said
-                errand.silences[member] = answer == nil ? silences + 1 : 0
-                if let report = answer?.report {
-                    errand.take(report, from: member)
-                } else if answer == nil, silences >= Self.mostSilences {
-                    let lost = Finding(
-                        .alarm, "upgrade", "its agent does not answer",
-                        remedy: "start it, or upgrade Matriarch there")
-                    errand.take(UpgradeReport(findings: [lost]), from: member)
-                }
+    /// Gathers the results of all members with Postgres.
+    private func check(_ request: Request, _ done: @escaping (UpgradeReport) -> Void) {
+        let (members, unreachable) = (node.dataMembers, node.status().members.filter { !$0.reachable })
+        var (report, left) = (UpgradeReport(), members.count)
+        func take(_ result: UpgradeReport, from member: MemberID) {
+            report.seconds = result.seconds ?? report.seconds
+            for var finding in result.findings {
+                finding.node = member.name
+                report.findings.append(finding)
             }
-            guard errand.silences.isEmpty else {
-                loop.at(BootClock.now() + Self.pollInterval.nanoseconds) { self.pursue(errand, asking: text) }
-                return
+            left -= 1
+            guard left == 0 else { return }
+            report.findings.sort { $0.node < $1.node }
+            done(report)
+        }
+        let away = Finding(
+            .warning, "upgrade", "it is away, so it is not checked, and is cloned when it returns",
+            remedy: "install PostgreSQL \(request.major) there before it returns")
+        let lost = Finding(
+            .alarm, "upgrade", "its agent does not answer", remedy: "start it, or upgrade Matriarch there")
+        for member in members {
+            if unreachable.contains(where: { $0.name == member.name }) {
+                take(UpgradeReport(findings: [away]), from: member)
+                continue
             }
-            errand.report.findings.sort { $0.node < $1.node }
-            errand.call.reply(errand.report)
+            peers.poll(PeerRequests.upgradeCheck, next: { (member, request) }) { answer, silences in
+                guard answer?.report != nil || silences > Self.mostSilences else { return Self.pollInterval }
+                take(answer?.report ?? UpgradeReport(findings: [lost]), from: member)
+                return nil
+            }
         }
     }
 
     // MARK: this member's checks
 
-    func answerPeer(_ matter: String, _ say: (String) -> Void) {
-        guard let request = try? JSONDecoder().decode(Request.self, from: Data(matter.utf8)),
-            let json = try? ControlCall.json(work(on: request))
-        else { return }
-        say(String(decoding: json, as: UTF8.self))
-    }
-
     private func work(on request: Request) -> Answer {
         if let result = results.first(where: { $0.request == request }) {
             return Answer(report: result.report)
         }
-        if isBusy { return Answer() }
+        if limit.isReached { return Answer() }
         let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == me)
         let check = UpgradeCheck(
             instance, hasBackups: node.document?.backup != nil, diskLimit: node.document?.diskReadOnlyAt)
-        do {
-            try begin({ check.run(to: request.major, programs: request.programs, rehearses: rehearses) }) {
-                self.results = self.results.suffix(7) + [(request, $0)]
-            }
-            return Answer()
-        } catch { return Answer(report: UpgradeReport(findings: [Finding(.alarm, "upgrade", "\(error)")])) }
+        BackgroundJob("upgrade", on: loop).run(limit: limit) {
+            check.run(to: request.major, programs: request.programs, rehearses: rehearses)
+        } then: { [self] result in
+            let report = result.get { UpgradeReport(findings: [Finding(.alarm, "upgrade", "\($0)")]) }
+            results = results.suffix(7) + [(request, report)]
+        }
+        return Answer()
     }
 
     private func removeLeftovers() {
         let check = UpgradeCheck(node.configuration.postgresInstance)
         guard check.hasLeftovers else { return }
-        let warn: @Sendable (any Error) -> Void = {
-            Log.warning("the files of an upgrade's rehearsal can't be removed", [("error", "\($0)")])
+        BackgroundJob("upgrade", on: loop).run(limit: limit, { try check.removeLeftovers() }) {
+            $0.get {
+                Log.warning("the files of an upgrade's rehearsal can't be removed", [("error", "\($0)")])
+            }
         }
-        do {
-            try begin({ do { try check.removeLeftovers() } catch { warn(error) } }) { _ in }
-        } catch { warn(error) }
-    }
-
-    private func begin<Result: Sendable>(
-        _ work: @escaping @Sendable () -> Result, then done: @escaping (Result) -> Void
-    ) throws {
-        let worker = try WorkerThread(name: "upgrade", loop: loop, capacity: 1)
-        defer { worker.stop(join: false) }
-        try worker.submit(work) { result in
-            self.isBusy = false
-            done(result)
-        }
-        isBusy = true
     }
 }

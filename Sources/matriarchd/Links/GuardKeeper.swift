@@ -282,9 +282,7 @@ final class GuardKeeper {
 
     /// postmaster.pid alone proves nothing: its number must be that of a process that works there.
     private static func hasLivingPostmaster(_ directory: String) throws -> Bool {
-        guard let text = try? Files.readText("\(directory)/postmaster.pid", limit: 4096),
-            let pid = text.split(separator: "\n").first.flatMap({ Int32($0) })
-        else { return false }
+        guard let pid = PostmasterFile(in: directory)?.pid else { return false }
         return try ProcessTable.processes(inDirectory: directory).contains {
             $0.pid == pid && $0.state != "Z"
         }

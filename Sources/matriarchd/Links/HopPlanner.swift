@@ -38,7 +38,7 @@ final class HopPlanner {
     /// - Returns: nil unless the access rules depend on addresses.
     func settings(resolve: (_ host: String, _ port: Int) -> SocketAddress?) -> HopSettings? {
         guard let document = node.document, let security else { return nil }
-        let me = node.settings.member.id
+        let me = node.me
         let own = document.member(me).flatMap { $0.kind == .data ? $0 : nil }
         return HopSettings(
             node: me.name, server: own.flatMap { resolve($0.address, $0.postgresPort) },
@@ -56,7 +56,7 @@ final class HopPlanner {
             let member = likely.flatMap({ isThere($0) ? $0 : nil }) ?? document.members.first(where: isThere)
         else { return }
         route.member = member.id.name
-        let proxyPort = member.id == node.settings.member.id ? 0 : proxies.port(of: member.id)
+        let proxyPort = member.id == node.me ? 0 : proxies.port(of: member.id)
         route.proxy = proxyPort == 0 ? nil : route.target.address.withPort(UInt16(clamping: proxyPort))
     }
 

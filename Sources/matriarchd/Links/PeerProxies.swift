@@ -27,7 +27,7 @@ final class PeerProxies {
     ///   questions about cancels inside TLS either.
     func list() -> [(host: String, port: Int)]? {
         guard let document = node.document, let primary = document.primary?.member else { return nil }
-        let (me, now) = (node.settings.member.id, BootClock.now())
+        let (me, now) = (node.me, BootClock.now())
         let others = document.members.filter { $0.id != me }
         for member in others.map(\.id) {
             let pause = member == primary && known[member] == nil ? Self.retry : Self.refresh

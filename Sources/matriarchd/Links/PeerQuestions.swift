@@ -1,78 +1,26 @@
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Supervision
 
-/// Asks other agents questions that decide nothing: their events, findings, clocks and settings, and what
-/// proxies need to know of the primary.
+/// Asks `PeerRequests` of the members, this one among them, and answers those of the others.
 final class PeerQuestions {
-    enum Question: String {
-        case events = "events"
-        /// The peer answers at once, so the question takes only the round trip.
-        case clock = "clock"
-        case findings = "findings"
-        /// Asks for the peer's checks, perhaps after a round of its readiness probe.
-        case checks = "checks"
-        /// Asks whether the peer's Postgres accepts the settings that follow as JSON.
-        case trial = "trial"
-        /// Asks for the settings of the peer's Postgres.
-        case settings = "settings"
-        /// Asks which unlogged relations a switchover from the peer's Postgres would reset.
-        case unlogged = "unlogged"
-        /// Asks whether the peer's Postgres accepts the access rules that follow.
-        case access = "access"
-        /// Asks for the sessions of the peer's Postgres, or for the clients of its proxy.
-        case sessions = "sessions"
-        /// Asks the primary's agent to work on roles or databases.
-        case accounts = "accounts"
-        /// Asks a member to try a backup repository.
-        case repository = "repository"
-        /// Asks the primary's agent for a backup, or how far one has got.
-        case backup = "backup"
-        /// Asks a member for a restore test, or how far one has got.
-        case verify = "verify"
-        /// Asks the primary's agent to have its newest WAL archived.
-        case restore = "restore"
-        /// Asks a member to check a major upgrade, or for the result.
-        case upgradeCheck = "upgrade-check"
-        /// Asks the primary of a major upgrade for a piece of what it has packed for the standbys.
-        case upgradeFile = "upgrade-file"
-        /// Asks the reserve of a major upgrade whether it would serve after a rollback.
-        case rollback = "rollback"
-    }
-
-    struct Answer {
-        let member: MemberID
-        let text: String
-        let arrivedAt: Int64
-        /// The round-trip time, in nanoseconds.
-        let took: Int64
-
-        /// The values of the answers, and the members whose answer can't be read. The asker must not take
-        /// those for members that found nothing.
-        static func decoded<Value: Decodable>(
-            _ answers: [Answer], as type: Value.Type
-        ) -> (values: [(member: MemberID, value: Value)], unreadable: [String]) {
-            var (values, unreadable) = ([(member: MemberID, value: Value)](), [String]())
-            for answer in answers {
-                do {
-                    values.append(
-                        (answer.member, try JSONDecoder().decode(type, from: Data(answer.text.utf8))))
-                } catch {
-                    unreadable.append(answer.member.name)
-                }
-            }
-            return (values, unreadable)
+    /// What the members have said, in the order of their names.
+    struct Answers<Value> {
+        struct Answer {
+            let member: MemberID
+            let value: Value
+            let arrivedAt: Int64
+            /// The round-trip time, in nanoseconds.
+            let took: Int64
         }
-    }
 
-    private struct Waiting {
-        var left: Set<MemberID>
-        var answers: [Answer] = []
-        let askedAt: Int64
-        let done: ([Answer], _ silent: [String]) -> Void
-        let timer: TimerID
+        var all: [Answer] = []
+        /// The asker must not take either kind for members that found nothing.
+        var silent: [String] = []
+        var unreadable: [String] = []
+
+        subscript(member: MemberID) -> Value? { all.first { $0.member == member }?.value }
     }
 
     /// How long members that do not answer are waited for.
@@ -80,81 +28,153 @@ final class PeerQuestions {
     /// Events per member in one answer: keeps the frame within its limit.
     static let eventLimit = 300
 
+    private typealias Server<Question, Answer> = (Question, _ reply: @escaping (Answer) -> Void) -> Void
+
     private let node: any NodeView
     private let loop: EventLoop
     private let sender: EnvelopeSender
     private let journal: EventJournal
-    private var waiting: [UInt64: Waiting] = [:]
-    /// Questions to one member that are not answered yet.
-    private var asked: [UInt64: (String) -> Void] = [:]
+    /// By the name of the request, for peers and for this member itself.
+    private var servers: [String: (remote: Server<String, String>, local: Any)] = [:]
+    /// Answers what is no `PeerRequest`: the questions of proxies.
+    var serveOther: (_ text: String, _ reply: @escaping (String) -> Void) -> Void = { _, _ in }
+    /// The questions whose time is not over.
+    private var waiting: [UInt64: (MemberID, String) -> Void] = [:]
     private var next: UInt64 = 1
 
     init(node: any NodeView, loop: EventLoop, sender: EnvelopeSender, journal: EventJournal) {
-        self.node = node
-        self.loop = loop
-        self.sender = sender
-        self.journal = journal
+        (self.node, self.loop, self.sender, self.journal) = (node, loop, sender, journal)
+        serve(PeerRequests.events) { _, reply in reply(journal.newest.suffix(Self.eventLimit)) }
     }
 
-    /// Asks all other members; `silent` names those that did not answer in time.
+    var others: [MemberID] { node.document?.members.map(\.id).filter { $0 != node.me } ?? [] }
+
+    // MARK: Answering
+
+    /// A question that can't be read gets no answer.
+    func serve<Question, Answer>(
+        _ request: PeerRequest<Question, Answer>,
+        _ server: @escaping (Question, _ reply: @escaping (Answer) -> Void) -> Void
+    ) {
+        let remote: Server<String, String> = { payload, reply in
+            guard let question = request.question(in: payload) else { return }
+            server(question) { if let text = try? JSON.text(of: $0) { reply(text) } }
+        }
+        servers[request.name] = (remote, Local(server: server))
+    }
+
+    private struct Local<Question, Answer> { let server: Server<Question, Answer> }
+
+    func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
+        guard let channel, node.document?.instance(of: asker.member) == asker.instance else { return }
+        let reply = { [node, sender] (text: String) in
+            let envelope = Envelope(cluster: node.document?.clusterID, body: .reply(id: id, text))
+            sender.send(envelope, to: .channel(channel))
+        }
+        let parts = text.split(separator: " ", maxSplits: 1).map(String.init)
+        guard let server = servers[parts.first ?? ""] else { return serveOther(text, reply) }
+        server.remote(parts.count == 2 ? parts[1] : "", reply)
+    }
+
+    // MARK: Asking
+
+    /// Asks these members. This member's own answer is waited for however long it takes.
+    func askAll<Question, Answer>(
+        _ members: [MemberID], _ request: PeerRequest<Question, Answer>, _ question: Question,
+        within timeout: Duration = timeout, _ done: @escaping (Answers<Answer>) -> Void
+    ) {
+        let (me, askedAt) = (node.me, BootClock.now())
+        var (answers, left, timer) = (Answers<Answer>(), Set(members), TimerID?.none)
+        let id = newID()
+        func settle(_ member: MemberID, _ note: () -> Void) {
+            guard left.remove(member) != nil else { return }
+            note()
+            guard left.isEmpty else { return }
+            waiting[id] = nil
+            if let timer { loop.cancel(timer) }
+            answers.all.sort { $0.member < $1.member }
+            answers.unreadable.sort()
+            done(answers)
+        }
+        func take(_ value: Answer?, from member: MemberID) {
+            settle(member) {
+                guard let value else { return answers.unreadable.append(member.name) }
+                let now = BootClock.now()
+                answers.all.append(.init(member: member, value: value, arrivedAt: now, took: now - askedAt))
+            }
+        }
+        if members.isEmpty { return done(answers) }
+        let remote = members.filter { $0 != me }.sorted()
+        if !remote.isEmpty {
+            waiting[id] = { take(JSON.read(Answer.self, from: $1.utf8), from: $0) }
+            timer = loop.after(timeout) {
+                for member in remote { settle(member) { answers.silent.append(member.name) } }
+            }
+            if let text = try? request.text(of: question) { send(id, text, to: remote) }
+        }
+        guard members.contains(me) else { return }
+        guard let local = servers[request.name]?.local as? Local<Question, Answer> else {
+            preconditionFailure("nobody serves \(request.name)")
+        }
+        local.server(question) { take(.some($0), from: me) }
+    }
+
+    /// Asks one member. The answer is nil when there is no such member, or none that can be read comes.
+    func ask<Question, Answer>(
+        _ member: MemberID?, _ request: PeerRequest<Question, Answer>, _ question: Question,
+        within timeout: Duration = timeout, _ done: @escaping (Answer?) -> Void
+    ) {
+        askAll(member.map { [$0] } ?? [], request, question, within: timeout) { done($0.all.first?.value) }
+    }
+
+    /// Repeats a question about work that goes on at a member.
     ///
     /// - Parameters:
-    ///   - matter: the payload, for questions that have one.
-    ///   - only: the members to ask instead of all.
-    func ask(
-        _ question: Question, about matter: String? = nil, only: [MemberID]? = nil,
-        within timeout: Duration = timeout,
-        _ done: @escaping ([Answer], _ silent: [String]) -> Void
+    ///   - next: whom to ask this time, and what.
+    ///   - heard: gets each answer, and how many in a row were missing. It returns the pause before the next
+    ///     question, or nil to end.
+    func poll<Question, Answer>(
+        _ request: PeerRequest<Question, Answer>, within timeout: Duration = timeout, silences: Int = 0,
+        next: @escaping () -> (MemberID?, Question), heard: @escaping (Answer?, _ silences: Int) -> Duration?
     ) {
-        let me = node.settings.member.id
-        let others = (only ?? node.document?.members.map(\.id) ?? []).filter { $0 != me }
-        guard !others.isEmpty else { return done([], []) }
-        let id = next
-        next += 1
-        let now = BootClock.now()
-        let timer = loop.at(now + timeout.nanoseconds) { [unowned self] in conclude(id) }
-        waiting[id] = Waiting(left: Set(others), askedAt: now, done: done, timer: timer)
-        let text = question.rawValue + (matter.map { " " + $0 } ?? "")
-        let envelope = Envelope(cluster: node.document?.clusterID, body: .question(id: id, text))
-        for member in others { sender.send(envelope, to: .member(member)) }
+        let (member, question) = next()
+        ask(member, request, question, within: timeout) { [self] answer in
+            let silences = answer == nil ? silences + 1 : 0
+            guard let pause = heard(answer, silences) else { return }
+            loop.after(pause) {
+                self.poll(request, within: timeout, silences: silences, next: next, heard: heard)
+            }
+        }
     }
 
     /// Collects the newest events of all members, oldest first.
     func gatherEvents(_ done: @escaping ([LoggedEvent], _ silent: [String]) -> Void) {
         let own = journal.newest
-        ask(.events) { answers, silent in
-            let (others, unreadable) = Answer.decoded(answers, as: [LoggedEvent].self)
-            done(LoggedEvent.merged([own] + others.map(\.value)), (silent + unreadable).sorted())
+        askAll(others, PeerRequests.events, "") {
+            done(LoggedEvent.merged([own] + $0.all.map(\.value)), ($0.silent + $0.unreadable).sorted())
         }
     }
 
-    /// Asks one member. `answered` is called only if the answer arrives in time.
+    /// Asks a proxy's question of another member. `answered` is called only if the answer arrives in time.
     func ask(_ member: MemberID, _ text: String, _ answered: @escaping (String) -> Void) {
-        let id = next
-        next += 1
-        asked[id] = answered
-        loop.at(BootClock.now() + PeerQuestions.timeout.nanoseconds) { [weak self] in
-            self?.asked[id] = nil
+        let id = newID()
+        waiting[id] = { [unowned self] _, text in
+            waiting[id] = nil
+            answered(text)
         }
-        sender.send(
-            Envelope(cluster: node.document?.clusterID, body: .question(id: id, text)),
-            to: .member(member))
+        loop.after(Self.timeout) { [weak self] in self?.waiting[id] = nil }
+        send(id, text, to: [member])
     }
 
-    func take(_ id: UInt64, _ text: String, from sender: Sender) {
-        if let answered = asked.removeValue(forKey: id) { return answered(text) }
-        guard var line = waiting[id], line.left.remove(sender.member) != nil else { return }
-        let now = BootClock.now()
-        line.answers.append(
-            Answer(member: sender.member, text: text, arrivedAt: now, took: now - line.askedAt))
-        waiting[id] = line
-        if line.left.isEmpty { conclude(id) }
+    func take(_ id: UInt64, _ text: String, from sender: Sender) { waiting[id]?(sender.member, text) }
+
+    private func newID() -> UInt64 {
+        defer { next += 1 }
+        return next
     }
 
-    private func conclude(_ id: UInt64) {
-        guard let line = waiting.removeValue(forKey: id) else { return }
-        loop.cancel(line.timer)
-        line.done(
-            line.answers.sorted { $0.member < $1.member }, line.left.map(\.name).sorted())
+    private func send(_ id: UInt64, _ text: String, to members: [MemberID]) {
+        let envelope = Envelope(cluster: node.document?.clusterID, body: .question(id: id, text))
+        for member in members { sender.send(envelope, to: .member(member)) }
     }
 }

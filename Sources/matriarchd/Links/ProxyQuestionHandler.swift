@@ -30,12 +30,15 @@ final class ProxyQuestionHandler {
         self.clients = clients
         self.writeProbe = writeProbe
         audit = CancelAudit(finder: clients)
+        peers.serveOther = { [unowned self] text, reply in
+            if let question = ProxyQuestion(text) { answer(question) { reply($0.text) } }
+        }
     }
 
     /// Takes a question from this node's proxy, which asks again if it gets no answer.
     func ask(_ question: ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) {
         guard let primary = node.document?.primary?.member else { return }
-        if primary == node.settings.member.id { return self.answer(question, answer) }
+        if primary == node.me { return self.answer(question, answer) }
         peers.ask(primary, question.text) { text in
             if let said = ProxyAnswer(text) { answer(said) }
         }

@@ -25,7 +25,7 @@ final class EventJournal {
             do throws(SystemError) {
                 let text = try Files.readText(file, limit: EventJournal.fileLimit * 2)
                 newest += text.split(separator: "\n").compactMap { line in
-                    try? JSONDecoder().decode(LoggedEvent.self, from: Data(line.utf8))
+                    JSON.read(LoggedEvent.self, from: line.utf8)
                 }
             } catch { Log.warning("a part of the event history can't be read", [("error", "\(error)")]) }
         }

@@ -87,10 +87,8 @@ final class Agent {
         certificates?.onEvent = { [unowned self] in tell(.certificate, $0, $1) }
         secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
-        helpers.backups.submit { [unowned self] in request($0, $1) }
-        helpers.switchovers.request = { [unowned self] in request($0, $1) }
+        local.request = { [unowned self] in request($0, $1) }
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
-        helpers.schedule.request = { [unowned self] in request($0, $1) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
@@ -186,7 +184,7 @@ final class Agent {
         defer { lastOpenPrimary = primary }
         guard primary != nil, primary != lastOpenPrimary, !isGatheringDue else { return }
         isGatheringDue = true
-        loop.at(BootClock.now() + Agent.takeoverRecordTime.nanoseconds) { [weak self] in
+        loop.after(Agent.takeoverRecordTime) { [weak self] in
             self?.isGatheringDue = false
             self?.gatherNews()
         }
@@ -342,7 +340,7 @@ extension Agent: PeerNetworkDelegate {
             envelope.body = .join(request)
         }
         switch envelope.body {
-        case .question(let id, let text): helpers.questionHandler.answer(id, text, from: sender, on: channel)
+        case .question(let id, let text): helpers.peers.answer(id, text, from: sender, on: channel)
         case .reply(let id, let text): helpers.peers.take(id, text, from: sender)
         default: feed(.received(envelope, from: sender, channel: channel))
         }

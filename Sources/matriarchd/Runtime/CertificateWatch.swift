@@ -34,7 +34,7 @@ final class CertificateWatch {
 
     func start() {
         warn()
-        _ = loop.at(BootClock.now() + Self.interval.nanoseconds) { [weak self] in
+        _ = loop.after(Self.interval) { [weak self] in
             self?.look()
             self?.start()
         }

@@ -23,7 +23,6 @@ struct Helpers {
     let rollback: RollbackHandler
     let switchovers: SwitchoverWaits
     let schedule: ScheduleKeeper
-    let questionHandler: PeerQuestionHandler
 
     init(
         node: any NodeView, loop: EventLoop, network: PeerNetwork, journal: EventJournal,
@@ -40,17 +39,13 @@ struct Helpers {
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)
-        certificates = CertificateHandler(node: node, loop: loop, peers: peers)
-        rotation = RotationHandler(node: node, loop: loop, peers: peers)
+        certificates = CertificateHandler(node: node)
+        rotation = RotationHandler(node: node)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
         backups = Backups(node: node, loop: loop, peers: peers)
         upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
         rollback = RollbackHandler(node: node, loop: loop, peers: peers)
-        switchovers = SwitchoverWaits(node: node, loop: loop, backups: backups.keeper)
+        switchovers = SwitchoverWaits(node: node, loop: loop, backups: backups.handler)
         schedule = ScheduleKeeper(node: node, loop: loop, switchovers: switchovers)
-        questionHandler = PeerQuestionHandler(
-            node: node, sender: sender, journal: journal, doctor: doctor, settings: settings,
-            inquiries: inquiries, proxyHandler: proxyHandler, access: access, sessions: sessions,
-            accounts: accounts, backups: backups, upgrade: upgrade, rollback: rollback, checks: checks)
     }
 }

@@ -13,12 +13,19 @@ protocol NodeView: AnyObject {
     var servedEpoch: Term? { get }
     var life: StateSequence { get }
     var checks: Checks { get }
+    var request: NodeRequest { get }
     /// The status at this moment, with dates.
     func status() -> StatusReport
     func explanation() -> Explanation
     func checkList() -> [MemberCheck]
     func previewRemoval(of member: MemberID) -> MemberPreview
     func previewDemotion(of member: MemberID) -> MemberPreview
+}
+
+extension NodeView {
+    var me: MemberID { settings.member.id }
+    /// The members that have a Postgres.
+    var dataMembers: [MemberID] { document?.members.filter { $0.kind == .data }.map(\.id) ?? [] }
 }
 
 /// Hands a command to the node. The answer comes later, on the control thread.
@@ -28,6 +35,8 @@ typealias NodeRequest = (Command, _ answer: @escaping (CommandAnswer) -> Void) -
 final class LocalNode: NodeView {
     var node: Node
     var configuration: Configuration
+    /// `Agent` sets it before any helper runs.
+    var request: NodeRequest = { _, _ in }
 
     init(_ node: Node, _ configuration: Configuration) {
         self.node = node

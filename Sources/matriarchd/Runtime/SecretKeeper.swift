@@ -100,14 +100,9 @@ final class SecretKeeper {
         guard !isBusy, stored != secret, let retired = wanted?.retired else { return }
         isBusy = true
         let (files, secret, first) = (files, secret, first)
-        let work: @Sendable () -> Result<String?, any Error> = {
-            Result { try files.store(secret, retired: retired, first: first) }
+        BackgroundJob("secret", on: loop).run({ try files.store(secret, retired: retired, first: first) }) {
+            [weak self] in self?.finish(secret, $0)
         }
-        do {
-            let worker = try WorkerThread(name: "secret", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit(work) { [weak self] in self?.finish(secret, $0) }
-        } catch { finish(secret, .failure(error)) }
     }
 
     private func finish(_ written: ClusterSecret, _ outcome: Result<String?, any Error>) {
@@ -124,7 +119,7 @@ final class SecretKeeper {
         case .failure(let error):
             if complaint != "\(error)" { onWarning?("the rotated secret can't be written: \(error)") }
             complaint = "\(error)"
-            loop.at(BootClock.now() + Self.retryInterval.nanoseconds) { [weak self] in
+            loop.after(Self.retryInterval) { [weak self] in
                 self?.isBusy = false
                 self?.store()
             }

@@ -69,7 +69,7 @@ struct NodeRelease {
         let words = [
             instance.binDirectory + "/pg_ctl", instance.dataDirectory, instance.dataDirectory + ".log",
         ]
-        .map(ReleasedData.shellWord)
+        .map(\.shellWord)
         let start = "  sudo -u \(OwnUser.name) \(words[0]) -D \(words[1]) -l \(words[2]) start"
         let passwords =
             "The passwords of \(document.credentials.operatorRole) and "
@@ -121,7 +121,7 @@ struct NodeRelease {
     /// Why the agent does not start, and how to come back.
     var refusal: String {
         let mark = ReleaseMark.path(configuration)
-        let data = ReleasedData.shellWord(instance.dataDirectory)
+        let data = instance.dataDirectory.shellWord
         let way =
             instance.hasData
             ? "run `matriarch adopt --stop \(data)`, on the primary first"

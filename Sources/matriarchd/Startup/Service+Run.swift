@@ -31,7 +31,7 @@ extension Service {
         }
         agent.publisher.inherit(handover)
         agent.publisher.onInformed = { [unowned self] in answerChecks() }
-        loop.at(BootClock.now() + Service.inspectionTime) { [unowned self] in answerChecks() }
+        loop.after(Service.inspectionTime) { [unowned self] in answerChecks() }
         let handler = agent.makeControlHandler()
         do { try handler.start(ControlServer.socketPath(configuration.runtimeDirectory)) } catch {
             throw StartError("runtime_directory = '\(configuration.runtimeDirectory)': \(error)")
@@ -112,20 +112,15 @@ extension Service {
     private func replaceBinary(_ agent: Agent) {
         let path = Service.binaryOnDisk
         let arguments = Array(CommandLine.arguments.dropFirst()) + ["--check-config"]
-        let stay: (String) -> Void = { reason in
-            for line in reason.split(separator: "\n") { Log.error("SIGUSR2: \(line)") }
-            Log.error("SIGUSR2: the binary on disk would not start; the running agent continues")
-        }
-        do {
-            let worker = try WorkerThread(name: "successor", loop: agent.loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit({ Service.examine(path, arguments) }) { [unowned self] successor in
-                switch successor {
-                case .unable(let objection): stay(objection)
-                case .able(let takesHandover): giveWay(agent, withHandover: takesHandover)
-                }
+        BackgroundJob("successor", on: agent.loop).run({ Service.examine(path, arguments) }) {
+            [self] result in
+            switch result.get(or: { .unable("\($0)") }) {
+            case .able(let takesHandover): giveWay(agent, withHandover: takesHandover)
+            case .unable(let reason):
+                for line in reason.split(separator: "\n") { Log.error("SIGUSR2: \(line)") }
+                Log.error("SIGUSR2: the binary on disk would not start; the running agent continues")
             }
-        } catch { stay("\(error)") }
+        }
     }
 
     /// Lets the checks that are under way end, and then executes the binary on disk.
@@ -133,7 +128,7 @@ extension Service {
         guard !isReplacing else { return }
         isReplacing = true
         if withHandover { web?.pause() }
-        agent.loop.at(BootClock.now() + Service.flushTime) { [unowned self] in
+        agent.loop.after(Service.flushTime) { [unowned self] in
             // The next agent would not know that it is to stop.
             if !isStopping {
                 if withHandover { leaveHandover(agent.publisher.published.value) }
@@ -165,7 +160,7 @@ extension Service {
     /// Runs the binary's configuration check.
     private static func examine(_ path: String, _ arguments: [String]) -> Successor {
         do {
-            let deadline = BootClock.now() + 10_000_000_000
+            let deadline = Deadline.after(.seconds(10))
             let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
             guard exit == .status(0) else { return .unable("\(path) --check-config: \(exit)\n\(error)") }
             return .able(takesHandover: try Handover.isTaken(by: path, until: deadline))
@@ -203,7 +198,7 @@ extension Service {
         agent.places.stop()
         agent.certificates?.stop()
         web?.stop()
-        loop.at(BootClock.now() + Service.flushTime) {
+        loop.after(Service.flushTime) {
             agent.finishHooks {
                 agent.network.close()
                 loop.stop()
@@ -211,9 +206,9 @@ extension Service {
         }
     }
 
-    private static let flushTime: Int64 = 100_000_000
+    private static let flushTime = Duration.milliseconds(100)
     /// After this long the checks are answered with whatever is known.
-    private static let inspectionTime: Int64 = 3_000_000_000
+    private static let inspectionTime = Duration.seconds(3)
     /// WatchdogSec= of the package's unit.
     private static let usualWatchdog: Int64 = 10_000_000_000
 }

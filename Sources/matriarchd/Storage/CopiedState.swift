@@ -1,4 +1,5 @@
 import Consensus
+import Control
 import FoundationEssentials
 import Platform
 import Supervision
@@ -29,7 +30,7 @@ struct CopiedState {
             return CopiedState(path: path, state: nil, lock: lock)
         }
         return CopiedState(
-            path: path, state: try? JSONDecoder().decode(DurableState.self, from: Data(bytes)), lock: lock)
+            path: path, state: JSON.read(DurableState.self, from: bytes), lock: lock)
     }
 
     var document: ClusterDocument? { state?.hard.committed?.document }

@@ -66,14 +66,11 @@ final class CredentialFiles {
             let own = CredentialFiles.store((isRotated ? [(rotationMark, "")] : []) + files)
             return (own, own ?? CredentialFiles.store(wanted.filter { !Files.exists($0.0) }))
         }
-        do {
-            let worker = try WorkerThread(name: "passwords", loop: loop, capacity: 1)
-            defer { worker.stop(join: false) }
-            try worker.submit(work) { [weak self] failures in
-                if failures.own == nil { self?.stored = credentials }
-                self?.finish(credentials, failures.named)
-            }
-        } catch { finish(credentials, "\(error)") }
+        BackgroundJob("passwords", on: loop).run(work) { [weak self] result in
+            let failures = result.get { ("\($0)", "\($0)") }
+            if failures.own == nil { self?.stored = credentials }
+            self?.finish(credentials, failures.named)
+        }
     }
 
     private func finish(_ credentials: Credentials, _ failure: String?) {
@@ -84,7 +81,7 @@ final class CredentialFiles {
         isBusy = false
         if let wanted, wanted != credentials { return write(wanted) }
         guard failure != nil else { return }
-        retry = loop.at(BootClock.now() + retryEvery.nanoseconds) { [weak self] in
+        retry = loop.after(retryEvery) { [weak self] in
             self?.retry = nil
             self?.write(credentials)
         }

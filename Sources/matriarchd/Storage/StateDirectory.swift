@@ -1,4 +1,5 @@
 import Consensus
+import Control
 import FoundationEssentials
 import Glibc
 import Platform
@@ -125,12 +126,7 @@ struct StateDirectory {
         return state
     }
 
-    private static func newInstance() -> String {
-        SecureRandom.bytes(8).map { byte in
-            let text = String(byte, radix: 16)
-            return byte < 16 ? "0" + text : text
-        }.joined()
-    }
+    private static func newInstance() -> String { SecureRandom.bytes(8).hexadecimal }
 
     // MARK: the promise
 
@@ -145,7 +141,7 @@ struct StateDirectory {
     /// A promise counts only in the boot in which it was given, because its times are of the boot clock.
     private func readPromise() -> Promise? {
         guard let bytes = try? Files.readAll(promisePath, limit: 4096),
-            let file = try? JSONDecoder().decode(PromiseFile.self, from: Data(bytes)),
+            let file = JSON.read(PromiseFile.self, from: bytes),
             file.boot == boot
         else { return nil }
         return file.promise

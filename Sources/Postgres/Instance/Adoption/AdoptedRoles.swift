@@ -117,24 +117,10 @@ struct AdoptedRoles {
     ///
     /// - Returns: what `examine` could not tell.
     func makeAlone() throws -> [String] {
-        // Without a checkpointer nobody tells a commit that it need not wait. Messages are read below.
-        let settings =
-            [
-                "synchronous_commit=local", "synchronous_standby_names=", "lc_messages=C",
-                "search_path=pg_catalog",
-            ]
-            + [
-                "default_transaction_read_only=off", "log_destination=stderr", "shared_buffers=16MB",
-                "huge_pages=off",
-            ]
-        let options = settings.map { "-c \($0)" }.joined(separator: " ")
-        let command =
-            #"printf '%s\n' "$2" "$3" | timeout --signal=KILL 280 "$0" --single -D "$1" "# + options
-            + " template1"
-        let (exit, output, error) = try ChildProcess.run(
-            "/bin/sh", ["-c", command, old.program("postgres"), old.dataDirectory, question, statement],
-            environment: PostgresInstance.plainEnvironment, until: Deadline.after(.seconds(300)))
-        guard exit.isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
+        let (isSuccess, output, error) = try PrivateServer.runAlone(
+            old, question + "\n" + statement, [("shared_buffers", "16MB"), ("huge_pages", "off")],
+            until: Deadline.after(.seconds(280)))
+        guard isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
             let found = Found(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
         else {
             let said = old.cause(ofFailed: "adopt", saying: error + output)

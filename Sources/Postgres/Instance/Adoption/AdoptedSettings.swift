@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// The settings of the old server, as a postgresql.conf and a postgresql.auto.conf that need no other file.

@@ -1,7 +1,7 @@
 internal import Platform
 
 /// Prepares an existing data directory for the agent: a primary's, from which this node bootstraps a cluster,
-/// or a standby's, with which it joins one (docs/internals/data-directory.md: Adoption).
+/// or a standby's, with which it joins one (docs/internals/migration.md: Adoption).
 ///
 /// Creating this value makes all checks and changes nothing. After a crash the whole is run again.
 public struct Adoption {

@@ -124,12 +124,11 @@ struct FormerServer {
     }
 
     private func logIn(_ password: String?) -> Session? {
-        // The lines of the lock file: PID, directory, start time, port, socket directory, listen address.
-        let lines = ((try? Files.readText(old.data("postmaster.pid"))) ?? "")
-            .split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        guard lines.count > 5 else { return nil }
-        let socket = lines[4].isEmpty || lines[4].hasPrefix("/") ? lines[4] : old.data(lines[4])
-        let address = ["*", "0.0.0.0"].contains(lines[5]) ? "127.0.0.1" : lines[5]
+        guard let file = PostmasterFile(in: old.dataDirectory), let port = file.port,
+            let directory = file.socketDirectory, let listen = file.listenAddress
+        else { return nil }
+        let socket = directory.isEmpty || directory.hasPrefix("/") ? directory : old.data(directory)
+        let address = ["*", "0.0.0.0"].contains(listen) ? "127.0.0.1" : listen
         let given = ChildProcess.ownEnvironment
         var users: [String] = []
         for user in [given["PGUSER"], old.operatorRole].compactMap(\.self) + StoredSuperusers.names(in: old)
@@ -140,7 +139,7 @@ struct FormerServer {
             for user in users {
                 // Only a superuser may set these options.
                 var login = [
-                    "host": host, "port": lines[3], "user": user, "application_name": "matriarch adopt",
+                    "host": host, "port": port, "user": user, "application_name": "matriarch adopt",
                     "gssencmode": "disable", "options": SessionOptions.superuser(on: old.version),
                 ]
                 login["password"] = given["PGPASSWORD"] ?? password

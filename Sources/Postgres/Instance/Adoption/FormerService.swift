@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// Finds what would start the old Postgres again: a systemd unit, or Debian's start.conf.

@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 
 /// Makes a database of its own out of a copy of a member's data directory, and prepares it as `Adoption`
-/// does (docs/internals/data-directory.md: Copies).
+/// does (docs/internals/migration.md: Copies).
 ///
 /// The copy may be a crash-consistent snapshot of a primary or a standby, or a restored backup. Postgres runs
 /// on it in single-user mode only, so it has no network, no archiver and no background workers. After a crash
@@ -114,7 +114,9 @@ public struct CopyAdoption {
 
     private func removeLeftovers() throws {
         // No Postgres runs here, so a process that the lock file names is another directory's.
-        for name in ["postmaster.pid", "standby.signal", "recovery.signal", "promote", "matriarch.founding"] {
+        for name in [
+            PostmasterFile.name, "standby.signal", "recovery.signal", "promote", "matriarch.founding",
+        ] {
             try Files.removeDurably(copy.data(name))
         }
         try Files.removeTree(copy.data(SlotFiles.fetchedName))

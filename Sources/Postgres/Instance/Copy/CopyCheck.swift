@@ -82,7 +82,7 @@ struct CopyCheck {
         func text(_ name: String) -> String { (try? Files.readText(copy.data(name))) ?? "" }
         let places = [
             text("postmaster.opts").firstMatch(of: #/"-D" "([^"]+)"/#)?.1,
-            text("postmaster.pid").split(separator: "\n").dropFirst().first,
+            PostmasterFile(in: directory)?.dataDirectory?[...],
             text("pg_wal/matriarch.owner").split(separator: "\n").first,
         ]
         return places.compactMap { $0.map(String.init) }

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Platform
 
 /// Replays all WAL that a copy holds, ends its recovery, and disables its logical subscriptions, in
@@ -20,37 +19,26 @@ struct CopyRecovery {
         _ = try WALDirectory(copy.dataDirectory).sanitize(for: control, limit: nil)
         // Crash recovery would not follow a standby's WAL into a newer timeline.
         if control.wasRecovering { try Files.replaceDurably(copy.data("recovery.signal"), []) }
-        let child = try ChildProcess.spawn(
-            executable: "/bin/sh",
-            arguments: ["-c", "exec \"$0\" \"$@\" <<END\n$STATEMENTS\nEND", copy.program("postgres")]
-                + ["--single", "-D", copy.dataDirectory] + arguments(control) + ["template1"],
-            environment: PostgresInstance.plainEnvironment.merging(["STATEMENTS": Self.statements]) { $1 },
-            standardOutput: .capture(limit: 1 << 20), standardError: .capture(limit: 1 << 16),
-            deathSignal: SIGKILL)
-        guard child.wait()?.isSuccess == true, try ControlData.read(copy).state == .shutDown else {
-            let said = copy.cause(ofFailed: "postgres", saying: child.captured(.error))
+        let (isSuccess, output, error) = try PrivateServer.runAlone(copy, Self.statements, settings(control))
+        guard isSuccess, try ControlData.read(copy).state == .shutDown else {
+            let said = copy.cause(ofFailed: "postgres", saying: error)
             throw PostgresError.refused(
                 doing,
                 "Postgres can't recover it: \(said). A copy must hold the data and the WAL of one instant")
         }
-        return Self.notes(from: child.captured(.output))
+        return Self.notes(from: output)
     }
 
-    private func arguments(_ control: ControlData) -> [String] {
-        let empty = ["", "_name", "_time", "_xid", "_lsn"].map { ("recovery_target" + $0, "") }
+    private func settings(_ control: ControlData) -> PrivateServer.Settings {
         let prepared = control.required["max_prepared_transactions"] ?? 0
-        return ManagedSettings.asArguments(
-            empty + [
-                ("data_directory", copy.dataDirectory), ("recovery_target_timeline", "latest"),
-                // Archive recovery demands a command, and reads pg_wal when that fails.
-                ("restore_command", "false"), ("recovery_min_apply_delay", "0"), ("archive_mode", "off"),
-                ("hot_standby", "off"), ("max_prepared_transactions", String(prepared)), ("fsync", "on"),
-                ("synchronous_commit", "local"), ("synchronous_standby_names", ""),
-                ("default_transaction_read_only", "off"), ("session_preload_libraries", ""),
-                ("search_path", "pg_catalog"), ("statement_timeout", "0"), ("exit_on_error", "on"),
-                ("lc_messages", "C"), ("log_destination", "stderr"), ("log_line_prefix", ""),
-                ("log_checkpoints", "off"),
-            ])
+        return PrivateServer.noRecoveryTarget + [
+            ("data_directory", copy.dataDirectory), ("recovery_target_timeline", "latest"),
+            // Archive recovery demands a command, and reads pg_wal when that fails.
+            ("restore_command", "false"), ("recovery_min_apply_delay", "0"), ("archive_mode", "off"),
+            ("hot_standby", "off"), ("max_prepared_transactions", String(prepared)), ("fsync", "on"),
+            ("session_preload_libraries", ""), ("statement_timeout", "0"), ("exit_on_error", "on"),
+            ("log_line_prefix", ""), ("log_checkpoints", "off"),
+        ]
     }
 
     private static func notes(from output: String) -> [String] {

@@ -146,14 +146,10 @@ struct ArchiveCommand {
             executable: "/bin/sh", arguments: ["-c", expanded],
             workingDirectory: context.instance.dataDirectory, standardOutput: .capture(limit: 4096),
             standardError: .capture(limit: 4096), deathSignal: SIGKILL)
-        let end = Deadline.after(limit)
-        while !Deadline.isPast(end), !context.cancellation.isCancelled {
-            guard let exit = child.wait(until: Deadline.after(.milliseconds(10))) else { continue }
-            return (exit, child.captured(.error) + "\n" + child.captured(.output))
-        }
-        // With all that the shell has started.
-        kill(-child.pid, SIGKILL)
-        _ = child.wait(until: Deadline.after(.seconds(1)))
+        let exit = try child.finish(
+            until: Deadline.after(limit), every: .milliseconds(10), stopping: (SIGKILL, .seconds(1)),
+            isWanted: { !context.cancellation.isCancelled })
+        if let exit { return (exit, child.captured(.error) + "\n" + child.captured(.output)) }
         try context.cancellation.check("archiving")
         throw TimedOut()
     }

@@ -3,7 +3,7 @@ internal import Platform
 internal import Supervision
 
 /// Archives what former primaries did not, and finds how far the archive is complete
-/// (docs/internals/postgres.md: Archiving).
+/// (docs/internals/archive.md: Archiving).
 struct ArchiveRound {
     let plan: ArchivePlan
     /// No further file is begun after this time.

@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// Reads configuration files as Postgres will after a first clone: those in the data directory from the
@@ -5,16 +6,8 @@ internal import Platform
 struct FutureSettings {
     let source: Session
     let dataDirectory: String
-    /// The beginnings of the names that are of interest.
-    let prefixes: [String]
-
-    var values: [String: String] = [:]
     /// The included files and directories that this machine lacks.
     private(set) var missing: [String] = []
-
-    private static let mostBytes = 16 << 20
-    /// As deep as Postgres lets files include each other.
-    private static let mostDepth = 10
 
     /// The absolute path that a setting's value names, unless that is in the data directory.
     func outside(_ name: String) -> String? {
@@ -22,46 +15,37 @@ struct FutureSettings {
         return inside(path) == nil ? path : nil
     }
 
-    /// - Returns: whether the file is there, or is none of this machine's business.
-    @discardableResult
-    mutating func read(_ name: String, in directory: String? = nil, depth: Int = 0) throws -> Bool {
-        let path = Self.resolved(name, in: directory ?? dataDirectory)
-        guard depth <= Self.mostDepth, inside(path) != ManagedSettings.fileName else { return true }
-        guard let bytes = try bytes(of: path) else { return inside(path) != nil }
-        let beside = Files.directory(of: path)
-        for line in bytes.split(separator: UInt8(ascii: "\n")) {
-            guard let (key, value) = SettingsText.assignment(in: line, prefixes: prefixes + ["include"])
-            else {
-                continue
-            }
-            let target = Self.resolved(value, in: beside)
-            switch key {
-            case "include_if_exists": try read(target, depth: depth + 1)
-            case "include": if try !read(target, depth: depth + 1) { missing.append(target) }
-            case "include_dir":
-                for name in try names(in: target) where try !read(name, in: target, depth: depth + 1) {
-                    missing.append("\(target)/\(name)")
-                }
-            default: values[key] = value
-            }
+    /// The last value of each setting in a file of the data directory, and in what it includes.
+    mutating func values(in name: String) throws -> [String: String] {
+        let path = Self.resolved(name, in: dataDirectory)
+        return try SettingLine.flattened(try lines(of: path) ?? [], of: path) { (include: SettingInclude) in
+            try files(of: include)
+        }.values
+    }
+
+    private mutating func files(of include: SettingInclude) throws -> [SettingInclude.File] {
+        let target = Self.resolved(include.path, in: "/")
+        return try (include.kind == .directory ? files(in: target) : [target]).compactMap { path in
+            guard inside(path) != ManagedSettings.fileName else { return nil }
+            if let lines = try lines(of: path) { return (path, lines) }
+            if inside(path) == nil, include.kind != .optionalFile { missing.append(path) }
+            return nil
         }
-        return true
     }
 
-    private func bytes(of path: String) throws -> [UInt8]? {
-        guard let name = inside(path) else { return try? Files.readAll(path, limit: Self.mostBytes) }
-        return try LinkedSettings.bytes(of: name, at: source)
+    private func lines(of path: String) throws -> [SettingLine]? {
+        guard let name = inside(path) else { return try? SettingLine.all(in: path) }
+        return try LinkedSettings.bytes(of: name, at: source).map(SettingLine.lines)
     }
 
-    private mutating func names(in directory: String) throws -> [String] {
+    private mutating func files(in directory: String) throws -> [String] {
         var names: [String] = []
         if let name = inside(directory) {
-            names = try LinkedSettings.settingsFiles(in: name, at: source)
+            names = try LinkedSettings.names(in: name, at: source)
         } else {
             do { names = try Files.list(directory) } catch { missing.append(directory + "/") }
         }
-        return names.filter { $0.hasSuffix(".conf") && !$0.hasPrefix(".") }
-            .filter { !Files.isDirectory("\(directory)/\($0)") }.sorted()
+        return SettingInclude.files(among: names, in: directory).filter { !Files.isDirectory($0) }
     }
 
     private func inside(_ path: String) -> String? {

@@ -13,22 +13,13 @@ struct SettingNeeds {
     /// With `ssl` on, Postgres does not start without these.
     private static let certificates = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file"]
     private static let otherFiles = ["ssl_crl_dir", "ssl_dh_params_file", "krb_server_keyfile"]
-    private static let prefixes =
-        preloads + locales + otherFiles + [
-            "ssl", "matriarch.ssl", "archive_library", "dynamic_library_path", "log_directory",
-            "logging_collector", "stats_temp_directory",
-        ]
 
     /// Where Postgres does not start with the cluster's settings it starts without them, so a lack is vital
     /// only if neither works.
     func lacks() throws -> [Lack] {
-        var files = FutureSettings(
-            source: source, dataDirectory: instance.dataDirectory, prefixes: Self.prefixes)
-        try files.read("postgresql.conf")
-        let main = files.values
-        files.values = [:]
-        try files.read("postgresql.auto.conf")
-        var altered = files.values
+        var files = FutureSettings(source: source, dataDirectory: instance.dataDirectory)
+        let main = try files.values(in: "postgresql.conf")
+        var altered = try files.values(in: "postgresql.auto.conf")
         for name in OperatorTLS.replaceable
         where altered[name]?.contains("/\(TLSFiles.directoryName)/") == true {
             altered[name] = altered["matriarch.\(name)"]

@@ -4,7 +4,7 @@ internal import Platform
 internal import Supervision
 
 /// Brings a primary's `synchronous_standby_names` into force, and proves that no process uses an older value
-/// (docs/internals/postgres.md: Synchronous commits).
+/// (docs/internals/durability.md: Synchronous commits).
 ///
 /// A new session that shows the value proves nothing about two other users of it. Whether a commit waits at
 /// all is a flag in shared memory, which the checkpointer sets when it handles the reload: seconds later when

@@ -1,9 +1,10 @@
+internal import Config
 internal import Glibc
 internal import Issuing
 internal import Platform
 internal import Supervision
 
-/// Writes the files of the setting `tls`, and has a running Postgres load them (docs/internals/tls.md).
+/// Writes the files of the setting `tls`, and has a running Postgres load them (docs/internals/security.md).
 struct TLSInstaller {
     let context: OperationContext
 
@@ -89,7 +90,7 @@ struct TLSInstaller {
     }
 
     private func isServed() -> Bool {
-        let certificate = SettingsText.values(in: files.settings)["ssl_cert_file"] ?? files.server
+        let certificate = SettingLine.operatorValues(in: files.settings)["ssl_cert_file"] ?? files.server
         let port = UInt16(clamping: instance.port)
         return SocketAddress.listening(on: instance.listenAddresses, port: port).contains { address in
             guard let socket = try? Sockets.connectBlocking(to: address, seconds: 2) else { return false }

@@ -2,7 +2,7 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Rewinds a diverged data directory with pg_rewind (protocol: Rejoining; docs/internals/data-directory.md).
+/// Rewinds a diverged data directory with pg_rewind (protocol: Rejoining; docs/internals/rejoin.md).
 ///
 /// Nothing is changed until the real run of pg_rewind, so an earlier failure can be retried. A later failure
 /// leaves data that only a clone can replace.

@@ -3,7 +3,7 @@ internal import Platform
 internal import Supervision
 
 /// The slot by which a member keeps the WAL that the archive may lack
-/// (docs/internals/postgres.md: Archiving).
+/// (docs/internals/archive.md: Archiving).
 struct ArchiveSlot {
     let context: OperationContext
     let session: Session

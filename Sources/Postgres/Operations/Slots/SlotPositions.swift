@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Preserves the positions of logical slots when a primary stops (docs/internals/logical-slots.md).
+/// Preserves the positions of logical slots when a primary stops (docs/internals/slots.md).
 struct SlotPositions {
     let context: OperationContext
 

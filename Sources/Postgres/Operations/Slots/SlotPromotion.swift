@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Makes the slot copies fit for consumers at a promotion (docs/internals/logical-slots.md).
+/// Makes the slot copies fit for consumers at a promotion (docs/internals/slots.md).
 struct SlotPromotion {
     let context: OperationContext
 

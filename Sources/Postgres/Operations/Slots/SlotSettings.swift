@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Adapts the user's settings about slots to the role of this member (docs/internals/logical-slots.md).
+/// Adapts the user's settings about slots to the role of this member (docs/internals/slots.md).
 struct SlotSettings {
     let context: OperationContext
 

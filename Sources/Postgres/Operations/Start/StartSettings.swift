@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Works out the settings that only a start can change (docs/internals/postgres.md: Settings).
+/// Works out the settings that only a start can change (docs/internals/settings.md).
 struct StartSettings {
     let context: OperationContext
 

@@ -15,10 +15,7 @@ struct TrialStart {
     private static let unknownReason = "a trial start gave no error message: see the server log"
     private static let serverLogLimit = 4 << 20
     /// Each line begins with the kind of its process.
-    private static let logging = [
-        ("logging_collector", "off"), ("log_destination", "stderr"), ("log_line_prefix", "%b: "),
-        ("log_min_messages", "warning"), ("log_error_verbosity", "default"), ("lc_messages", "C"),
-    ]
+    private static let logging = PrivateServer.messages + [("log_line_prefix", "%b: ")]
 
     /// Builds the error for a Postgres that ended right after its start.
     func startFailure(_ arguments: [String], standby: Bool) throws -> PostgresError {

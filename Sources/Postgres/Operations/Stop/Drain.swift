@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Ends client sessions between transactions before a planned stop (docs/internals/postgres.md: Stopping).
+/// Ends client sessions between transactions before a planned stop (docs/internals/switchover.md: Stopping).
 struct Drain {
     let context: OperationContext
 

@@ -2,7 +2,7 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// A fast shutdown within a time bound (docs/internals/postgres.md: Stopping).
+/// A fast shutdown within a time bound (docs/internals/switchover.md: Stopping).
 struct Shutdown {
     let context: OperationContext
 

@@ -1,6 +1,6 @@
 internal import Supervision
 
-/// Drains the clients and stops Postgres (docs/internals/postgres.md: Stopping).
+/// Drains the clients and stops Postgres (docs/internals/switchover.md: Stopping).
 struct Stop {
     /// The guard kills what is left of Postgres after this time.
     let bound: Duration

@@ -167,6 +167,6 @@ private struct FileInspection {
     private static func quoted(_ path: String) -> String {
         if path.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+".contains($0) }) { return path }
         let shown = path.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : String($0) }
-        return "'" + shown.joined().replacing("'", with: "'\\''") + "'"
+        return shown.joined().shellQuoted
     }
 }

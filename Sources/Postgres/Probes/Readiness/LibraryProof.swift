@@ -1,4 +1,5 @@
 internal import Consensus
+internal import Platform
 internal import Supervision
 
 /// The check `libraries`: a new backend begins in each database, and loads what sessions, the walreceiver and

@@ -1,3 +1,4 @@
+internal import Config
 internal import Consensus
 public import Platform
 public import Supervision
@@ -207,12 +208,6 @@ extension PostgresError {
     var firstSentence: String {
         if kind == .timedOut { return "no answer in time" }
         let cause = message.firstRange(of: "failed: ").map { message[$0.upperBound...] } ?? message[...]
-        return String(cause.prefix { $0 != "\t" }).trimmingBlanks
-    }
-}
-
-extension String {
-    var trimmingBlanks: String {
-        String(drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
+        return String(cause.prefix { $0 != "\t" }).trimmed
     }
 }

@@ -1,3 +1,5 @@
+internal import Platform
+
 /// What a round of the readiness probe reads from the running Postgres.
 struct ServerFacts {
     /// A value that a configuration file, or `ALTER ROLE` or `ALTER DATABASE`, gives a setting.

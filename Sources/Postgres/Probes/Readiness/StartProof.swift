@@ -1,3 +1,4 @@
+internal import Config
 internal import Consensus
 internal import Platform
 internal import Supervision
@@ -39,7 +40,7 @@ struct StartProof {
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
             self.settings = settings
             outcome = Result { try objection(at: instance) }
-            installed = try? instance.run("postgres", ["--version"], limit: 10).trimmingBlanks
+            installed = try? instance.run("postgres", ["--version"], limit: 10).trimmed
             dueAt = Deadline.after(fault(on: member) == nil ? Self.interval : Self.intervalWhileFailing)
         }
         report.conclude(

@@ -1,12 +1,13 @@
+internal import CLinux
 internal import Glibc
-internal import Platform
 
+/// Links, trees, and parts of files.
 extension Files {
     /// Writes a text file durably unless it holds this text already.
     ///
     /// - Returns: whether it was written.
     @discardableResult
-    static func replaceIfDifferent(_ path: String, _ text: String) throws(SystemError) -> Bool {
+    public static func replaceIfDifferent(_ path: String, _ text: String) throws(SystemError) -> Bool {
         if let old = try? readText(path), old == text { return false }
         try replaceDurably(path, Array(text.utf8))
         return true
@@ -14,7 +15,7 @@ extension Files {
 
     /// Rewrites somebody's file durably. It keeps its mode, and a link stays one where the file behind it can
     /// be replaced.
-    static func rewrite(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
+    public static func rewrite(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
         var file = path
         if let resolved = realpath(path, nil) {
             defer { free(resolved) }
@@ -25,7 +26,7 @@ extension Files {
     }
 
     /// Replaces a small file in one step for all who read it in this boot; not flushed.
-    static func replace(_ path: String, _ text: String) throws(SystemError) {
+    public static func replace(_ path: String, _ text: String) throws(SystemError) {
         let temporary = path + ".new"
         if exists(temporary) { try system("unlink", temporary) { unlink(temporary) } }
         try overwrite(temporary, Array(text.utf8))
@@ -33,7 +34,7 @@ extension Files {
     }
 
     /// Reads bytes from the middle of a file; fewer where the file ends earlier.
-    static func read(_ path: String, at offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
+    public static func read(_ path: String, at offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }
         defer { close(fd) }
         var bytes = [UInt8](repeating: 0, count: count)
@@ -42,7 +43,7 @@ extension Files {
     }
 
     /// Changes some bytes in the middle of a file, durably.
-    static func overwrite(_ path: String, at offset: UInt64, with bytes: [UInt8]) throws(SystemError) {
+    public static func overwrite(_ path: String, at offset: UInt64, with bytes: [UInt8]) throws(SystemError) {
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC) }
         defer { close(fd) }
         _ = try system("pwrite", path) { pwrite(fd, bytes, bytes.count, off_t(offset)) }
@@ -50,7 +51,7 @@ extension Files {
     }
 
     /// Copies a file, flushed when this returns; the new name is not.
-    static func copyDurably(_ source: String, to target: String) throws(SystemError) {
+    public static func copyDurably(_ source: String, to target: String) throws(SystemError) {
         let from = try system("open", source) { open(source, O_RDONLY | O_CLOEXEC) }
         defer { close(from) }
         let to = try system("open", target) { open(target, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600) }
@@ -72,12 +73,12 @@ extension Files {
     }
 
     /// Creates a hard link.
-    static func link(_ path: String, to name: String) throws(SystemError) {
+    public static func link(_ path: String, to name: String) throws(SystemError) {
         try system("link", "\(path) to \(name)") { Glibc.link(path, name) }
     }
 
     /// Where a symbolic link leads; nil when it is no link.
-    static func target(of link: String) -> String? {
+    public static func target(of link: String) -> String? {
         var bytes = [CChar](repeating: 0, count: 4096)
         let length = readlink(link, &bytes, bytes.count)
         guard length > 0 else { return nil }
@@ -85,7 +86,7 @@ extension Files {
     }
 
     /// Makes a symbolic link, or lets one lead elsewhere, in one durable step.
-    static func replaceLink(_ link: String, to target: String) throws(SystemError) {
+    public static func replaceLink(_ link: String, to target: String) throws(SystemError) {
         let temporary = link + ".matriarch"
         unlink(temporary)
         try system("symlink", temporary) { symlink(target, temporary) }
@@ -93,32 +94,32 @@ extension Files {
     }
 
     /// `S_IFREG`, `S_IFLNK` and so on; nil when nothing is there.
-    static func kind(of path: String) -> mode_t? {
+    public static func kind(of path: String) -> UInt32? {
         var status = stat()
         return lstat(path, &status) == 0 ? status.st_mode & S_IFMT : nil
     }
 
     /// The permissions of what a path leads to.
-    static func mode(of path: String) throws(SystemError) -> UInt32 {
+    public static func mode(of path: String) throws(SystemError) -> UInt32 {
         var status = stat()
         try system("stat", path) { stat(path, &status) }
         return status.st_mode & 0o777
     }
 
-    static func size(of path: String) -> UInt64? {
+    public static func size(of path: String) -> UInt64? {
         var status = stat()
         return stat(path, &status) == 0 ? UInt64(status.st_size) : nil
     }
 
     /// Whether two paths lead to the same file or directory.
-    static func isSame(_ one: String, _ other: String) -> Bool {
+    public static func isSame(_ one: String, _ other: String) -> Bool {
         var (left, right) = (stat(), stat())
         return stat(one, &left) == 0 && stat(other, &right) == 0
             && (left.st_dev, left.st_ino) == (right.st_dev, right.st_ino)
     }
 
     /// Makes a directory and those above it that are missing, durably.
-    static func makeDirectories(_ path: String, mode: UInt32) throws(SystemError) {
+    public static func makeDirectories(_ path: String, mode: UInt32) throws(SystemError) {
         if isDirectory(path) { return }
         try makeDirectories(directory(of: path), mode: mode)
         try makeDirectory(path, mode: mode)
@@ -126,7 +127,7 @@ extension Files {
     }
 
     /// The path itself, or with the first number behind it that makes it new.
-    static func unusedName(_ path: String) -> String {
+    public static func unusedName(_ path: String) -> String {
         var (name, number) = (path, 1)
         while exists(name) {
             number += 1
@@ -136,7 +137,7 @@ extension Files {
     }
 
     /// Renames a directory within its parent, durably.
-    static func renameDurably(_ old: String, to new: String) throws(SystemError) {
+    public static func renameDurably(_ old: String, to new: String) throws(SystemError) {
         try system("rename", "\(old) to \(new)") { rename(old, new) }
         try syncDirectory(directory(of: new))
     }
@@ -144,7 +145,7 @@ extension Files {
     /// Whether something is mounted at `path` itself, which can then be neither renamed nor removed.
     ///
     /// By the kernel's list: what is mounted from the same disk has the same device number.
-    static func isMountPoint(_ path: String) -> Bool {
+    public static func isMountPoint(_ path: String) -> Bool {
         guard let parent = realpath(directory(of: path), nil) else { return false }
         defer { free(parent) }
         let name = path.split(separator: "/").last ?? ""
@@ -157,50 +158,34 @@ extension Files {
         }
     }
 
+    private struct NotRemoved: Error, CustomStringConvertible {
+        let description: String
+    }
+
     /// Removes a directory with all that is in it. One that is not there is no error.
-    static func removeTree(_ path: String) throws {
+    public static func removeTree(_ path: String) throws {
         if !exists(path) { return }
         // An hour is enough for any number of files; a hung disk must not hold the worker for ever.
         let (exit, _, error) = try ChildProcess.run(
             "/bin/rm", ["-rf", "--one-file-system", path], until: Deadline.after(.seconds(3600)))
-        guard exit.isSuccess else { throw PostgresError.refused("removing \(path)", "\(exit): \(error)") }
+        guard exit.isSuccess else { throw NotRemoved(description: "removing \(path): \(exit): \(error)") }
         try syncDirectory(directory(of: path))
     }
 
     /// The metadata that shows whether a file was replaced or changed since it was last checked.
-    struct Stamp: Hashable, Sendable {
-        var inode: UInt
-        var seconds: Int
-        var nanoseconds: Int
+    public struct Stamp: Hashable, Sendable {
+        public var inode: UInt
+        public var seconds: Int
+        public var nanoseconds: Int
         /// The inode's last change, which a new owner or mode is too.
-        var changed: Int
+        public var changed: Int
     }
 
-    static func stamp(_ path: String) -> Stamp? {
+    public static func stamp(_ path: String) -> Stamp? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         return Stamp(
             inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec,
             changed: status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec)
-    }
-}
-
-/// The system user that we, and so Postgres, run as.
-public enum OwnUser {
-    static var uid: UInt32 { geteuid() }
-
-    public static var name: String {
-        var entry = passwd()
-        var buffer = [CChar](repeating: 0, count: 16 * 1024)
-        var found: UnsafeMutablePointer<passwd>?
-        guard getpwuid_r(geteuid(), &entry, &buffer, buffer.count, &found) == 0, found != nil else {
-            return String(geteuid())
-        }
-        return String(cString: entry.pw_name)
-    }
-
-    static func name(of uid: UInt32) -> String {
-        guard let entry = getpwuid(uid) else { return "user \(uid)" }
-        return String(cString: entry.pointee.pw_name)
     }
 }

@@ -1,0 +1,32 @@
+extension StringProtocol {
+    /// The text as one word of a shell, in single quotes.
+    public var shellQuoted: String { "'" + String(self).replacing("'", with: "'\\''") + "'" }
+
+    /// The text as one word of a command that an operator is to type: quoted only if it must be.
+    public var shellWord: String {
+        let isPlain = allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }
+        return isPlain && !isEmpty ? String(self) : shellQuoted
+    }
+}
+
+extension Sequence<UInt8> {
+    /// Two lower-case digits for each byte.
+    public var hexadecimal: String {
+        map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
+    }
+}
+
+/// Cuts a program's output, which comes in pieces, into lines.
+public struct LineSplitter {
+    private static let longestLine = 1 << 16
+    private var pending: [UInt8] = []
+
+    public init() {}
+
+    /// The lines that this piece completes.
+    public mutating func lines(after piece: ArraySlice<UInt8>) -> [String] {
+        let lines = (pending + piece).split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        pending = Array((lines.last ?? []).prefix(Self.longestLine))
+        return lines.dropLast().map { String(decoding: $0, as: UTF8.self) }
+    }
+}

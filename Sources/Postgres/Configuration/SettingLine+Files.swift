@@ -1,0 +1,51 @@
+internal import Config
+internal import Glibc
+internal import Platform
+
+/// Postgres' configuration files on this machine.
+extension SettingLine {
+    static let mostBytes = 16 << 20
+
+    init(_ name: String, _ value: String) {
+        self.init(Array("\(name) = \(value.asSettingValue.replacing("\n", with: "\\n"))".utf8)[...])
+    }
+
+    static func all(in path: String) throws(SystemError) -> [SettingLine] {
+        lines(of: try Files.readAll(path, limit: mostBytes))
+    }
+
+    /// The lines with what they include in place.
+    ///
+    /// - Parameter read: gives the lines of an included file.
+    static func flattened(
+        _ lines: [SettingLine], of path: String,
+        read: (String) throws -> [SettingLine] = { try SettingLine.all(in: $0) }
+    ) throws -> [SettingLine] {
+        try flattened(lines, of: path) { (include: SettingInclude) in
+            if include.isTooDeep {
+                let limit = "files may include each other at most \(SettingInclude.mostDepth) deep"
+                throw PostgresError.refused(include.path, limit)
+            }
+            return try include.files().map { ($0, try read($0)) }
+        }
+    }
+
+    /// The last value of each setting in a file and in what it includes, without the agent's own file, whose
+    /// values `postgres -C` would show. What can't be read counts as empty: Postgres reports that.
+    static func operatorValues(in path: String) -> [String: String] {
+        flattened((try? all(in: path)) ?? [], of: path) { (include: SettingInclude) in
+            if include.path.hasSuffix("/" + ManagedSettings.fileName) { return [] }
+            return ((try? include.files()) ?? []).map { ($0, (try? all(in: $0)) ?? []) }
+        }.values
+    }
+}
+
+extension SettingInclude {
+    func files() throws(SystemError) -> [String] {
+        switch kind {
+        case .file: [path]
+        case .optionalFile: access(path, R_OK) == 0 ? [path] : []
+        case .directory: Self.files(among: try Files.list(path), in: path).filter { !Files.isDirectory($0) }
+        }
+    }
+}
