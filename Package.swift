@@ -11,9 +11,16 @@ let strict: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
 ]
 
+/// For code that mostly waits for processes, sockets and disks. Specializing and inlining the standard library's
+/// generics there would take two thirds of its build (docs/decisions/0017-what-is-optimized.md).
+let waiting =
+    strict + [
+        .unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))
+    ]
+
 /// A Swift library target whose name is its folder.
 func library(
-    _ name: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = strict
+    _ name: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = waiting
 ) -> Target {
     .target(name: name, dependencies: dependencies, swiftSettings: settings)
 }
@@ -25,16 +32,16 @@ let fast = strict + (isFuzzing ? [] : [.unsafeFlags(["-O"], .when(configuration:
 
 /// A program; `matriarchd` lives in Sources/matriarchd.
 func program(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .executableTarget(name: name, dependencies: dependencies, swiftSettings: strict)
+    .executableTarget(name: name, dependencies: dependencies, swiftSettings: waiting)
 }
 
 /// A library for developers, which no user runs; it lives in Tools.
-func tool(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting] = strict) -> Target {
+func tool(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting] = waiting) -> Target {
     .target(name: name, dependencies: dependencies, path: "Tools/" + name, swiftSettings: settings)
 }
 
 func toolProgram(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .executableTarget(name: name, dependencies: dependencies, path: "Tools/" + name, swiftSettings: strict)
+    .executableTarget(name: name, dependencies: dependencies, path: "Tools/" + name, swiftSettings: waiting)
 }
 
 /// The tests of one library, with their scripts and snapshots beside them (read by path, not bundled).
@@ -71,14 +78,16 @@ let package = Package(
         library("Config", ["Consensus"]),
 
         // ── touches the world ──
-        library("Platform", ["CLinux", "CSystemd"]),
+        library("Platform", ["CLinux", "CSystemd"], settings: strict),
         library("Issuing", ["COpenSSL"]),
         library("Postgres", ["CPostgres", "Config", "Issuing", "Platform", "Consensus", "Supervision"]),
+        library("Migration", ["Config", "Issuing", "Platform", "Postgres", "Consensus", "Supervision"]),
+        library("Backup", ["Config", "Migration", "Platform", "Postgres", "Consensus", "Supervision"]),
         library("Peers", ["COpenSSL", "Platform", "Consensus", "Supervision"]),
         .target(
             name: "HTTP", dependencies: ["CMicroHTTP", "Platform", "Consensus", "Supervision"],
-            resources: [.embedInCode("Page")], swiftSettings: strict),
-        library("Proxy", ["Platform"]),
+            resources: [.embedInCode("Page")], swiftSettings: waiting),
+        library("Proxy", ["Platform"], settings: strict),
         library("Control", ["Config", "Platform", "Consensus", "Supervision"]),
         library("Importing", ["CYAML", "Config", "Consensus"]),
 
@@ -87,11 +96,14 @@ let package = Package(
             "matriarchd",
             [
                 "Consensus", "Supervision", "Config", "Platform", "Postgres", "Peers", "HTTP", "Proxy",
-                "Control", "Issuing",
+                "Control", "Issuing", "Backup", "Migration",
             ]),
         program(
             "matriarch",
-            ["Consensus", "Config", "Supervision", "Platform", "Postgres", "Control", "Peers", "Importing"]),
+            [
+                "Consensus", "Config", "Supervision", "Platform", "Postgres", "Control", "Peers", "Importing",
+                "Backup", "Migration",
+            ]),
         // Plain C: without Swift's start files no Swift runtime is loaded, which the guard would lock in
         // memory.
         .executableTarget(
@@ -137,7 +149,8 @@ let package = Package(
         tests(
             "PostgresTests",
             [
-                "Postgres", "Config", "Issuing", "Platform", "Consensus", "Supervision", "Simulator", "Lab",
+                "Postgres", "Backup", "Migration", "Config", "Issuing", "Platform", "Consensus",
+                "Supervision", "Simulator", "Lab",
                 "TestSupport",
             ],
             exclude: ["Scripts", "Snapshots"]),
@@ -161,7 +174,8 @@ let package = Package(
         tests(
             "ReleaseTests",
             [
-                "Config", "Consensus", "Control", "HTTP", "Peers", "Platform", "Postgres", "Supervision",
+                "Backup", "Config", "Consensus", "Control", "HTTP", "Peers", "Platform", "Postgres",
+                "Supervision",
                 "matriarch", "matriarchd", "TestSupport",
             ],
             exclude: ["Recorded"]),

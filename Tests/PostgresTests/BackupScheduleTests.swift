@@ -1,6 +1,7 @@
 import Supervision
 import Testing
 
+@testable import Backup
 @testable import Postgres
 
 @Suite struct BackupScheduleTests {

@@ -2,6 +2,7 @@ import Supervision
 import TestSupport
 import Testing
 
+@testable import Backup
 @testable import Postgres
 
 /// An archive that is made up, with times that count its segments.

@@ -4,6 +4,7 @@ import Supervision
 import TestSupport
 import Testing
 
+@testable import Migration
 @testable import Postgres
 
 /// Programs that only wait stand in for the managers here; `ManagerMovingTests` has the real ones.

@@ -1,3 +1,4 @@
+import Migration
 import Platform
 import TestSupport
 import Testing

@@ -9,21 +9,22 @@ import Testing
         "Sources/Platform/Clocks.swift": "reads it",
         "Sources/Platform/Log.swift": "the date before a line of the log",
         "Sources/matriarchd/Startup/Configuration+Proof.swift": "the end of a certificate that is issued",
-        "Sources/Control/AnswerLines.swift": "the date of an event",
+        "Sources/Control/Answers/AnswerLines.swift": "the date of an event",
         "Sources/Postgres/WAL/DivergedWAL.swift": "the date in a note for people",
-        "Sources/Postgres/Instance/Copy/SystemIdentifier.swift": "a new identifier, as initdb makes it",
+        "Sources/Migration/Copy/SystemIdentifier.swift": "a new identifier, as initdb makes it",
         "Sources/matriarchd/Startup/Configuration+Node.swift": "the date of joining, in `status`",
-        "Sources/Postgres/Backup/RestoreTime.swift": "the time that a restore goes to, as commits bear it",
-        "Sources/Postgres/Backup/Verify.swift": "the date of a restore test",
+        "Sources/Postgres/PgBackRest/RestoreTime.swift":
+            "the time that a restore goes to, as commits bear it",
+        "Sources/Backup/Restore/Verify.swift": "the date of a restore test",
         "Sources/matriarchd/Backup/VerifyHandler.swift": "when a restore test is due",
         "Sources/matriarchd/Backup/BackupKeeper.swift": "when a backup is due",
         "Sources/matriarchd/Backup/BackupHandler.swift": "the next backup, in `backup list`",
-        "Sources/Postgres/Backup/CatalogReport.swift": "the dates of backups",
-        "Sources/Control/BackupFindings.swift": "the date of the newest backup",
-        "Sources/matriarch/Commands/BackupCommand.swift": "whether the next backup is due now",
+        "Sources/Postgres/PgBackRest/BackupText.swift": "the dates of backups",
+        "Sources/Control/Doctor/BackupFindings.swift": "the date of the newest backup",
+        "Sources/matriarch/Backup/BackupCommand.swift": "whether the next backup is due now",
         "Sources/HTTP/Page+Backups.swift": "the date of the newest backup",
         "Sources/matriarchd/Commands/ScheduleKeeper.swift": "when a scheduled command is due",
-        "Sources/Control/ScheduledCommand+Date.swift": "the date of a scheduled command",
+        "Sources/Control/Answers/ScheduledCommand+Date.swift": "the date of a scheduled command",
         "Sources/HTTP/DatedStatus.swift": "the date of a scheduled command",
         "Sources/HTTP/Page.swift": "the time at which a page was written",
         "Sources/matriarchd/Reporting/StatusPublisher.swift": "the dates in `status`",
@@ -31,7 +32,7 @@ import Testing
         "Sources/matriarchd/Commands/Doctor.swift": "how far two nodes' clocks are apart, for `doctor`",
         "Sources/matriarchd/Runtime/CertificateWatch.swift": "how long a certificate is good",
         "Sources/Postgres/TLS/TLSFiles.swift": "when the certificate of Postgres is renewed",
-        "Sources/Postgres/Moving/ReleasedTLS.swift": "the end of a certificate that is issued",
+        "Sources/Migration/Release/ReleasedTLS.swift": "the end of a certificate that is issued",
         "Sources/Postgres/Operations/Archive/ArchiveMarks.swift":
             "how long WAL has waited, by its file's date",
         "Tools/Nemesis/History.swift": "the time that a restore goes to",
@@ -76,7 +77,7 @@ import Testing
     /// Database time is wall time too: what Postgres says of dates must not come back as a fact.
     @Test func noQueryAsksPostgresForTheTime() throws {
         let words = #/\bnow\(\)\s*[-+<>]|clock_timestamp|current_timestamp|replay_timestamp|localtimestamp/#
-        for path in Self.product where path.hasPrefix("Sources/Postgres/") {
+        for path in Self.product where path.contains(#/^Sources.(Postgres|Backup|Migration)/#) {
             let text = try SourceTree.read(SourceTree.root + "/" + path)
             let queries = text.split(separator: "\n").filter { !$0.contains("BootClock.now()") }
             #expect(!queries.contains { $0.contains(words) }, "\(path) asks Postgres for the time")

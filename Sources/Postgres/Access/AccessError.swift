@@ -7,7 +7,7 @@ public struct AccessError: Error, Hashable, Codable, Sendable, CustomStringConve
     public var line: Int?
     public var reason: String
 
-    init(file: String? = nil, line: Int? = nil, _ reason: String) {
+    package init(file: String? = nil, line: Int? = nil, _ reason: String) {
         (self.file, self.line, self.reason) = (file, line, reason)
     }
 

@@ -36,9 +36,9 @@ struct AccessWord: Hashable {
 }
 
 /// A line of pg_hba.conf or pg_ident.conf with its continuation lines, split as Postgres splits it.
-struct AccessLine {
+package struct AccessLine {
     /// The number of its first line, from 1.
-    let number: Int
+    package let number: Int
     /// The lines as they were written.
     let source: [String]
     /// Commas join words into one field.

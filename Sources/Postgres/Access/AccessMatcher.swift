@@ -1,18 +1,18 @@
 /// Applies rules as Postgres does. It asks the local Postgres about groups and regular expressions, and only
 /// when a rule needs that.
-final class AccessMatcher {
+package final class AccessMatcher {
     private let instance: PostgresInstance
     private let own: OwnNetworks
     private let deadline: Int64
     private var session: Session?
     private var groups: [String: [String]] = [:]
 
-    init(_ instance: PostgresInstance, until deadline: Int64) throws {
+    package init(_ instance: PostgresInstance, until deadline: Int64) throws {
         (self.instance, self.deadline) = (instance, deadline)
         own = try OwnNetworks.read()
     }
 
-    func query(_ statement: String, _ values: [String?] = []) throws -> Session.Rows {
+    package func query(_ statement: String, _ values: [String?] = []) throws -> Session.Rows {
         let session = try session ?? instance.openSession(until: deadline)
         self.session = session
         return try session.query(statement, values, until: deadline)
@@ -21,7 +21,7 @@ final class AccessMatcher {
     /// - Parameters:
     ///   - database: nil for physical replication.
     ///   - address: nil for the Unix socket.
-    func firstRule(
+    package func firstRule(
         of rules: [HBARule], user: String, database: String?, address: IPNetwork?, tls: Bool
     ) throws -> HBARule? {
         try rules.first { rule in

@@ -1,26 +1,30 @@
 internal import Platform
-internal import Supervision
+package import Supervision
 
 /// Writes our own pg_hba and pg_ident, in place of the data directory's (docs/internals/access.md).
-struct AccessRules {
+package struct AccessRules {
     private static let map = "matriarch"
     /// The operator's maps must not add to these.
-    static let ownMaps = [map, "members"]
+    package static let ownMaps = [map, "members"]
 
     static let heading = "# Written by matriarchd; changes are lost."
     private static let aliasHeading =
         "# The cluster's rules for clients of the proxy, by the alias of their address."
     private static let unaliasedHeading =
         "# Members that have been away since the rules began to name addresses. Their proxies hide clients."
-    static let rulesHeading = "# The cluster's rules. What no line allows is refused."
+    package static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
     /// The proxy looks at the file of classes for each client. In this time it has connected for those that
     /// came before a change.
     private static let proxyDelay = Duration.milliseconds(100)
 
-    static func hbaFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_hba.conf") }
-    static func identFile(_ instance: PostgresInstance) -> String { instance.data("matriarch_ident.conf") }
+    package static func hbaFile(_ instance: PostgresInstance) -> String {
+        instance.data("matriarch_hba.conf")
+    }
+    package static func identFile(_ instance: PostgresInstance) -> String {
+        instance.data("matriarch_ident.conf")
+    }
     /// This marker exists from before a change of the operator's rules until Postgres has loaded it.
     private static func pendingMarker(_ instance: PostgresInstance) -> String {
         instance.runtimeDirectory + "/access-pending"
@@ -85,7 +89,9 @@ struct AccessRules {
     /// Writes both files. After the reload, `finish` must follow.
     ///
     /// - Returns: whether Postgres must reload them.
-    static func write(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws -> Bool {
+    package static func write(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws
+        -> Bool
+    {
         try AccessRules(configuration, instance).write()
     }
 
@@ -209,12 +215,12 @@ struct AccessRules {
         text([heading, "\(map)  \(quoted(OwnUser.name))  \(quoted(credentials.adminRole))"])
     }
 
-    static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
+    package static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
 
     // MARK: reading
 
     /// What a generated pg_hba says of rules that it leaves out.
-    static func failure(in hba: String) -> String? {
+    package static func failure(in hba: String) -> String? {
         reason(in: hba).map { "no client may log in here, since \($0)" }
     }
 
@@ -234,7 +240,7 @@ struct AccessRules {
     }
 
     /// Members' addresses as pg_hba writes them, in order and each once.
-    static func sources(_ addresses: [String]) -> [String] {
+    package static func sources(_ addresses: [String]) -> [String] {
         var sources: Set<String> = []
         for address in addresses {
             if address.contains(":") {

@@ -46,7 +46,7 @@ extension PostgresInstance {
         return trial
     }
 
-    static let poolerWarning = AccessError(
+    package static let poolerWarning = AccessError(
         "for clients of the pooler the addresses in the rules have no effect, since Postgres sees the "
             + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
 

@@ -4,7 +4,7 @@ internal import Platform
 ///
 /// A class is a network without the smaller networks that other rules name. The proxy beside the server
 /// connects from the class's alias.
-struct ClientClasses {
+package struct ClientClasses {
     static let range = IPNetwork([127, 128, 0, 0], length: 9)
     /// Limits of the generated lines. Postgres goes through them at each login.
     static let mostLines = 5000
@@ -15,9 +15,11 @@ struct ClientClasses {
     /// Each rule for the aliases of its networks, and then a refusal of all aliases.
     private(set) var hbaLines: [String] = []
 
-    static func file(_ instance: PostgresInstance) -> String { instance.runtimeDirectory + "/client-classes" }
+    package static func file(_ instance: PostgresInstance) -> String {
+        instance.runtimeDirectory + "/client-classes"
+    }
 
-    init(_ rules: [HBARule], _ own: OwnNetworks) throws(AccessError) {
+    package init(_ rules: [HBARule], _ own: OwnNetworks) throws(AccessError) {
         let networks = Set(IPNetwork.everywhere + rules.flatMap { $0.networks(own) }).sorted()
         var taken: Set<IPNetwork> = []
         for (index, network) in networks.enumerated() {
@@ -66,7 +68,7 @@ struct ClientClasses {
     }
 
     /// The file that the proxy reads.
-    var text: String { classes.map { "\($0.network) \($0.alias.host)\n" }.joined() }
+    package var text: String { classes.map { "\($0.network) \($0.alias.host)\n" }.joined() }
 
     /// The lines that keep the former rules for the aliases that the proxy still uses and these classes lack.
     ///

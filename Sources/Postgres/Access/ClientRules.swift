@@ -1,14 +1,14 @@
 public import Supervision
 
 /// The operator's rules and user name maps, parsed and checked for all that needs no Postgres.
-struct ClientRules {
-    var rules: [HBARule] = []
+package struct ClientRules {
+    package var rules: [HBARule] = []
     var maps: [AccessLine] = []
 
     /// No client may log in.
-    init() {}
+    package init() {}
 
-    init(rules text: String, ident: String) throws(AccessError) {
+    package init(rules text: String, ident: String) throws(AccessError) {
         if text.utf8.count + ident.utf8.count > AccessPolicy.mostBytes {
             throw AccessError("rules and maps may take at most \(AccessPolicy.mostBytes) bytes together")
         }
@@ -29,13 +29,13 @@ struct ClientRules {
         }
     }
 
-    init(_ policy: AccessPolicy) throws(AccessError) {
+    package init(_ policy: AccessPolicy) throws(AccessError) {
         try self.init(rules: policy.rules, ident: policy.ident)
     }
 
     private static let unread = "a list of names with @ must be read by `matriarch access set`"
 
-    static func objection(to rule: HBARule) -> String? {
+    package static func objection(to rule: HBARule) -> String? {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return
@@ -63,7 +63,7 @@ struct ClientRules {
 
     /// Before version 16, Postgres takes these words for plain names without an error, and so a `reject`
     /// would match nobody.
-    func check(on version: PostgresVersion) throws(AccessError) {
+    package func check(on version: PostgresVersion) throws(AccessError) {
         guard version.major < 16 else { return }
         let need = "needs PostgreSQL 16, and this is \(version.major): list the names"
         if let rule = rules.first(where: { ($0.databases + $0.users).contains { $0.pattern != nil } }) {
@@ -78,7 +78,7 @@ struct ClientRules {
     }
 
     /// False when all clients over TCP meet the same rules in the same order.
-    var dependsOnAddress: Bool {
+    package var dependsOnAddress: Bool {
         let remote = rules.filter { $0.kind != .local }
         let own = OwnNetworks()
         let isNarrow = { (rule: HBARule) in rule.networks(own).first?.length != 0 || rule.method == "ident" }

@@ -1,6 +1,6 @@
 /// A line of pg_hba.conf that is a rule. Postgres checks the options; this type knows whom the rule matches.
-struct HBARule {
-    enum Kind: String, CaseIterable {
+package struct HBARule {
+    package enum Kind: String, CaseIterable {
         case local, host, hostssl, hostnossl, hostgssenc, hostnogssenc
 
         /// Whether it matches a TCP connection without GSSAPI encryption.
@@ -20,8 +20,8 @@ struct HBARule {
         case name(String)
     }
 
-    let line: AccessLine
-    let kind: Kind
+    package let line: AccessLine
+    package let kind: Kind
     /// Nil for `local`.
     let address: Address?
     /// The method and its options.
@@ -29,9 +29,9 @@ struct HBARule {
 
     var databases: [AccessWord] { line.fields[1] }
     var users: [AccessWord] { line.fields[2] }
-    var method: String { tail[0][0].value }
+    package var method: String { tail[0][0].value }
     var options: [AccessWord] { Array(tail.dropFirst().joined()) }
-    var isReject: Bool { method == "reject" }
+    package var isReject: Bool { method == "reject" }
 
     private static let methods = [
         "trust", "reject", "scram-sha-256", "md5", "password", "gss", "sspi", "ident", "peer", "ldap",
@@ -39,7 +39,7 @@ struct HBARule {
         "cert", "pam", "bsd", "oauth",
     ]
 
-    static func all(in text: String) throws(AccessError) -> [HBARule] {
+    package static func all(in text: String) throws(AccessError) -> [HBARule] {
         var rules: [HBARule] = []
         for line in try AccessLine.all(in: text) where !line.fields.isEmpty {
             rules.append(try HBARule(line))
@@ -118,7 +118,7 @@ struct HBARule {
     }
 
     /// The rule on one line, with another address, and without its comment.
-    func text(from address: IPNetwork, rejecting: Bool = false) -> String {
+    package func text(from address: IPNetwork, rejecting: Bool = false) -> String {
         let head = AccessLine.text(of: Array(line.fields[..<3]))
         return "\(head)  \(address)  \(rejecting ? "reject" : AccessLine.text(of: tail))"
     }

@@ -1,22 +1,22 @@
 internal import CLinux
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// A range of IPv4 or IPv6 addresses with a common prefix.
-struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
+package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
     /// Four or sixteen, with zeros after the prefix.
     let bytes: [UInt8]
     let length: Int
 
     static let everywhere = [4, 16].map { IPNetwork([UInt8](repeating: 0, count: $0), length: 0) }
 
-    init(_ address: [UInt8], length: Int) {
+    package init(_ address: [UInt8], length: Int) {
         bytes = address.indices.map { address[$0] & Self.mask(length, at: $0) }
         self.length = length
     }
 
     /// One numeric address.
-    init?(address: String) {
+    package init?(address: String) {
         switch address.hasPrefix("[") ? nil : SocketAddress(host: address, port: 0) {
         case .ipv4(let bytes, _), .ipv6(let bytes, _, _): self.init(bytes, length: bytes.count * 8)
         case .unix, nil: return nil
@@ -24,7 +24,7 @@ struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
     }
 
     /// Nil unless the mask is of the same family, and ones followed by zeros.
-    init?(_ address: [UInt8], mask: [UInt8]) {
+    package init?(_ address: [UInt8], mask: [UInt8]) {
         let length = mask.reduce(0) { $0 + $1.nonzeroBitCount }
         guard mask == address.indices.map({ Self.mask(length, at: $0) }) else { return nil }
         self.init(address, length: length)
@@ -56,10 +56,10 @@ struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
 
     var isLoopback: Bool { length >= 8 && first.isLoopback }
     var host: String { first.host }
-    var description: String { "\(host)/\(length)" }
+    package var description: String { "\(host)/\(length)" }
 
     /// A network comes right before those that it contains.
-    static func < (left: IPNetwork, right: IPNetwork) -> Bool {
+    package static func < (left: IPNetwork, right: IPNetwork) -> Bool {
         if left.bytes.count != right.bytes.count { return left.bytes.count < right.bytes.count }
         if left.bytes == right.bytes { return left.length < right.length }
         return left.bytes.lexicographicallyPrecedes(right.bytes)
@@ -67,11 +67,11 @@ struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
 }
 
 /// What `samehost` and `samenet` stand for on this machine.
-struct OwnNetworks {
+package struct OwnNetworks {
     var hosts: [IPNetwork] = []
     var subnets: [IPNetwork] = []
 
-    static func read() throws(SystemError) -> OwnNetworks {
+    package static func read() throws(SystemError) -> OwnNetworks {
         var list: UnsafeMutablePointer<ifaddrs>?
         try system("getifaddrs") { getifaddrs(&list) }
         defer { freeifaddrs(list) }

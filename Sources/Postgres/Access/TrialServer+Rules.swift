@@ -2,14 +2,14 @@ internal import Platform
 
 /// Has a trial server load access rules, without their coming into force anywhere.
 extension TrialServer {
-    enum Outcome: Equatable {
+    package enum Outcome: Equatable {
         case loaded
         case refused(AccessError)
         /// The server did not get as far as the rules.
         case unknown(String)
     }
 
-    func load(_ client: ClientRules) -> Outcome {
+    package func load(_ client: ClientRules) -> Outcome {
         do {
             return try inDirectory { directory in
                 try writeSettings(in: directory, for: client)

@@ -6,7 +6,7 @@ internal import Platform
 ///
 /// Its directory has a copy of pg_control. The postmaster does all that it does at a start, and its startup
 /// process then waits for ever. That works whether or not the member's Postgres runs.
-struct TrialServer {
+package struct TrialServer {
     let instance: PostgresInstance
     /// For all starts together. Postgres looks up the names of RADIUS servers when it loads the rules.
     let deadline: Int64
@@ -30,7 +30,7 @@ struct TrialServer {
         ("listen_addresses", ""), ("unix_socket_directories", "."), ("fsync", "off"),
     ]
 
-    init(_ instance: PostgresInstance, within time: Duration = .seconds(8)) {
+    package init(_ instance: PostgresInstance, within time: Duration = .seconds(8)) {
         (self.instance, deadline) = (instance, Deadline.after(time))
     }
 
@@ -71,7 +71,7 @@ struct TrialServer {
     }
 
     /// The arguments of a trial server. Of two settings of one name the later one wins.
-    func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
+    package func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
         let place = [("data_directory", directory), ("external_pid_file", directory + "/external.pid")]
         let statistics = PrivateServer.ownStatistics(on: instance.version)
         return ["-D", directory]

@@ -1,21 +1,23 @@
 internal import Platform
-internal import Supervision
+package import Supervision
 
 /// What the cluster sets on all members (`matriarch config set`), in a file that is read before the agent's
 /// own, and the newest such values that this Postgres has started with, to go back to.
-struct ClusterSettingsFile {
-    static let name = "matriarch_settings.conf"
+package struct ClusterSettingsFile {
+    package static let name = "matriarch_settings.conf"
     /// This file is valid for one machine only, because another may be smaller.
-    static let provenName = "matriarch_settings_proven.conf"
+    package static let provenName = "matriarch_settings_proven.conf"
     private static let head = "# Written by matriarchd; change it with: matriarch config set KEY=VALUE\n"
 
     let instance: PostgresInstance
+
+    package init(instance: PostgresInstance) { self.instance = instance }
 
     private var path: String { instance.data(Self.name) }
     private var provenPath: String { instance.data(Self.provenName) }
 
     /// - Returns: whether anything changed.
-    func write(_ settings: [PostgresSetting]) throws -> Bool {
+    package func write(_ settings: [PostgresSetting]) throws -> Bool {
         let lines = settings.map { "\($0.name) = '\(Self.escaped($0.value))'\n" }
         if !refusal.dropFirst().allSatisfy({ lines.contains($0 + "\n") }) { try forgetRefusal() }
         return try Files.replaceIfDifferent(path, Self.head + lines.joined())
@@ -66,7 +68,7 @@ struct ClusterSettingsFile {
         (try? Files.readText(refusalPath))?.split(separator: "\n").map(String.init) ?? []
     }
 
-    var refused: RefusedSettings? {
+    package var refused: RefusedSettings? {
         let lines = refusal
         return lines.first.map { RefusedSettings(names: lines.dropFirst().map(Self.name), reason: $0) }
     }

@@ -1,24 +1,24 @@
 internal import Config
-internal import Platform
+package import Platform
 
 /// The values that adopted data had for managed settings, where failover works with them too. The agent uses
 /// them in place of its own. Postgres does not read this file, and a first clone gets its source's.
-struct KeptSettings {
-    static let fileName = "matriarch_kept.conf"
+package struct KeptSettings {
+    package static let fileName = "matriarch_kept.conf"
 
-    var values: [String: String] = [:]
+    package var values: [String: String] = [:]
 
-    init() {}
+    package init() {}
 
     /// Data that was not adopted has no such file.
-    init(of instance: PostgresInstance) throws(SystemError) {
+    package init(of instance: PostgresInstance) throws(SystemError) {
         let path = instance.data(Self.fileName)
         if Files.exists(path) { values = try SettingLine.all(in: path).values }
     }
 
-    func number(_ name: String) -> Int? { values[name].flatMap { Int($0) } }
+    package func number(_ name: String) -> Int? { values[name].flatMap { Int($0) } }
 
-    func write(in instance: PostgresInstance) throws(SystemError) {
+    package func write(in instance: PostgresInstance) throws(SystemError) {
         let lines =
             [
                 SettingLine(

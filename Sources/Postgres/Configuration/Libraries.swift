@@ -1,14 +1,14 @@
 internal import Platform
 
 /// Finds libraries as Postgres does (dfmgr.c), where no Postgres can be asked.
-struct Libraries {
+package struct Libraries {
     private let instance: PostgresInstance
     private let path: [String]
     /// What `$libdir` stands for; nil where the libraries are in an unusual place.
     private let own: String?
 
     /// - Parameter path: the value of `dynamic_library_path`; nil for its default.
-    init(_ instance: PostgresInstance, path: String?) {
+    package init(_ instance: PostgresInstance, path: String?) {
         self.instance = instance
         self.path = (path ?? "$libdir").split(separator: ":").map(String.init)
         // These are Debian's directory and that of a build whose prefix does not name Postgres. Every
@@ -20,7 +20,7 @@ struct Libraries {
     var areKnown: Bool { own != nil }
 
     /// The names in a setting's list of libraries.
-    static func names(in list: String) -> [String] {
+    package static func names(in list: String) -> [String] {
         list.matches(of: #/"([^"]*)"|([^,"\s](?:[^,"]*[^,"\s])?)/#).map { String($0.1 ?? $0.2 ?? "") }
             .filter { !$0.isEmpty }
     }
@@ -31,7 +31,7 @@ struct Libraries {
     }
 
     /// The libraries of a setting's list that are surely not installed here.
-    func missing(in list: String, of setting: String = "") -> [String] {
+    package func missing(in list: String, of setting: String = "") -> [String] {
         guard areKnown else { return [] }
         return Self.names(in: list).filter { name in
             let isPlugin = setting == "local_preload_libraries" && !name.contains("/")
@@ -39,7 +39,7 @@ struct Libraries {
         }
     }
 
-    func file(of name: String) -> String? {
+    package func file(of name: String) -> String? {
         let places =
             name.contains("/")
             ? [Self.isRelative(name) ? instance.data(name) : name] : path.map { "\($0)/\(name)" }

@@ -1,32 +1,34 @@
 internal import Consensus
-internal import Platform
-internal import Supervision
+package import Platform
+package import Supervision
 
 /// The settings that the cluster depends on (docs/internals/settings.md). They live in a file of their own
 /// that postgresql.conf includes last; what must hold before that is read is on the postmaster's command
 /// line.
-struct ManagedSettings {
+package struct ManagedSettings {
     let instance: PostgresInstance
 
-    static let fileName = "matriarch.conf"
+    package init(instance: PostgresInstance) { self.instance = instance }
+
+    package static let fileName = "matriarch.conf"
     private static let includeLine = "include 'matriarch.conf'  # matriarchd's settings; keep this line last"
 
-    var file: String { instance.data(Self.fileName) }
+    package var file: String { instance.data(Self.fileName) }
 
     /// The least `max_wal_senders` and `max_replication_slots`: one for each of `Node.memberLimit` members,
     /// and the rest for base backups and the users' own.
-    static let walSenders = 100
-    static let slots = 200
+    package static let walSenders = 100
+    package static let slots = 200
     /// The least for a cluster that release 0.2 began.
     static let fewWALSenders = 20
     /// The agent keeps three sessions, four on the primary, and opens others for a moment.
-    static let reservedConnections = 6
-    static let keptMegabytes = 256
+    package static let reservedConnections = 6
+    package static let keptMegabytes = 256
 
     static let placeholderName = "matriarch/none"
     static let placeholderSyncStandbys = "ANY 1 (\"\(placeholderName)\")"
 
-    static func syncStandbys(_ standbys: ManagedConfiguration.SynchronousStandbys) -> String {
+    package static func syncStandbys(_ standbys: ManagedConfiguration.SynchronousStandbys) -> String {
         switch standbys {
         case .none: ""
         case .placeholder: placeholderSyncStandbys
@@ -40,7 +42,7 @@ struct ManagedSettings {
         get throws(SystemError) { try withKept(Self.fixed.map { ($0.key, $0.value(instance)) }) }
     }
 
-    var arguments: [String] {
+    package var arguments: [String] {
         get throws(SystemError) { Self.asArguments(try commandLine) }
     }
 
@@ -56,7 +58,7 @@ struct ManagedSettings {
     }
 
     /// Our values for data that is not in the data directory yet, with no standby to wait for.
-    func foreseen(lease: Duration, for data: PostgresInstance) throws -> [String: String] {
+    package func foreseen(lease: Duration, for data: PostgresInstance) throws -> [String: String] {
         let terms = try ManagedSettings(instance: data).terms(syncStandbys: "", lease: lease)
         let all =
             Self.fixed.map { ($0.key, $0.value(instance)) }
@@ -64,7 +66,7 @@ struct ManagedSettings {
         return Dictionary(all) { $1 }
     }
 
-    static func asArguments(_ settings: [(String, String)]) -> [String] {
+    package static func asArguments(_ settings: [(String, String)]) -> [String] {
         settings.flatMap { ["-c", "\($0.0)=\($0.1)"] }
     }
 
@@ -182,10 +184,10 @@ struct ManagedSettings {
     }
 
     /// Keys that are on the command line, where no file reaches them.
-    static let argumentNames = Set(fixed.map(\.key))
+    package static let argumentNames = Set(fixed.map(\.key))
 
     /// Keys that only our files and the command line may set.
-    static let managedKeys = argumentNames.union(reloadable.map(\.key)).union([
+    package static let managedKeys = argumentNames.union(reloadable.map(\.key)).union([
         "primary_conninfo", "primary_slot_name",
     ])
 
@@ -265,7 +267,7 @@ struct ManagedSettings {
     /// stopped, or allows no ALTER SYSTEM.
     ///
     /// - Returns: the keys that were there.
-    func cleanAutomaticFile(of isManaged: (String) -> Bool) throws(SystemError) -> [String] {
+    package func cleanAutomaticFile(of isManaged: (String) -> Bool) throws(SystemError) -> [String] {
         let path = instance.data("postgresql.auto.conf")
         guard Files.exists(path) else { return [] }
         var removed: [String] = []

@@ -27,7 +27,7 @@ public struct ReplicationTLS: Hashable, Sendable {
     var includeLine: String { "include_if_exists \(settingsFile.asSettingValue)\n" }
 
     /// The settings for Postgres. With a revocation list it would refuse every authority that has none.
-    var settings: [String: String] {
+    package var settings: [String: String] {
         [
             "ssl": "on", "ssl_cert_file": memberFile, "ssl_key_file": memberFile,
             "ssl_ca_file": authoritiesFile, "ssl_crl_file": "", "ssl_crl_dir": "",

@@ -21,7 +21,7 @@ public enum SecretSettings {
 
     /// One line of Postgres's messages, in English, without the values of these settings. Such lines reach
     /// the status and the events, which everybody can read.
-    static func hidden(in line: some StringProtocol) -> String {
+    package static func hidden(in line: some StringProtocol) -> String {
         // By scalars: a quote with an accent after it is another character. A value may hold quotes, so each
         // pattern reaches to the last one.
         let quoted = #/(command|near token) ".*"/#

@@ -1,23 +1,23 @@
-internal import Config
+package import Config
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// Postgres' configuration files on this machine.
 extension SettingLine {
     static let mostBytes = 16 << 20
 
-    init(_ name: String, _ value: String) {
+    package init(_ name: String, _ value: String) {
         self.init(Array("\(name) = \(value.asSettingValue.replacing("\n", with: "\\n"))".utf8)[...])
     }
 
-    static func all(in path: String) throws(SystemError) -> [SettingLine] {
+    package static func all(in path: String) throws(SystemError) -> [SettingLine] {
         lines(of: try Files.readAll(path, limit: mostBytes))
     }
 
     /// The lines with what they include in place.
     ///
     /// - Parameter read: gives the lines of an included file.
-    static func flattened(
+    package static func flattened(
         _ lines: [SettingLine], of path: String,
         read: (String) throws -> [SettingLine] = { try SettingLine.all(in: $0) }
     ) throws -> [SettingLine] {
@@ -32,7 +32,7 @@ extension SettingLine {
 
     /// The last value of each setting in a file and in what it includes, without the agent's own file, whose
     /// values `postgres -C` would show. What can't be read counts as empty: Postgres reports that.
-    static func operatorValues(in path: String) -> [String: String] {
+    package static func operatorValues(in path: String) -> [String: String] {
         flattened((try? all(in: path)) ?? [], of: path) { (include: SettingInclude) in
             if include.path.hasSuffix("/" + ManagedSettings.fileName) { return [] }
             return ((try? include.files()) ?? []).map { ($0, (try? all(in: $0)) ?? []) }
@@ -41,7 +41,7 @@ extension SettingLine {
 }
 
 extension SettingInclude {
-    func files() throws(SystemError) -> [String] {
+    package func files() throws(SystemError) -> [String] {
         switch kind {
         case .file: [path]
         case .optionalFile: access(path, R_OK) == 0 ? [path] : []

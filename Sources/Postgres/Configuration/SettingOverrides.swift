@@ -4,9 +4,9 @@ internal import Platform
 ///
 /// A value from a file is overridden in a file that is read later. A value from ALTER SYSTEM wins over all
 /// files, so it is replaced, and kept in `matriarch.NAME` beside it: clones and rewinds take both along.
-struct SettingOverrides {
+package struct SettingOverrides {
     /// The file of `SlotRecord` includes this file.
-    static let fileName = "matriarch_overrides.conf"
+    package static let fileName = "matriarch_overrides.conf"
 
     let instance: PostgresInstance
     let session: Session

@@ -151,7 +151,7 @@ extension PostgresInstance {
     }
 
     /// "… FATAL:  invalid value …" without the time, the process and the exit code before it.
-    static func complaint(in text: String) -> String {
+    package static func complaint(in text: String) -> String {
         let parts = text.split(separator: " | ").map { line in
             ["FATAL:  ", "HINT:  ", "DETAIL:  "].compactMap { line.firstRange(of: $0)?.upperBound }.first
                 .map { String(line[$0...]) } ?? String(line)

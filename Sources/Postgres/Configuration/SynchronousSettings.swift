@@ -93,7 +93,7 @@ enum CommitLevel {
 
 extension ManagedConfiguration.SynchronousStandbys {
     /// The standbys whose acknowledgement counts.
-    var names: [String] {
+    package var names: [String] {
         switch self {
         case .none: []
         case .placeholder: [ManagedSettings.placeholderName]

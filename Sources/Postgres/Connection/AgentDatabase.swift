@@ -4,11 +4,11 @@ internal import Platform
 ///
 /// It is `postgres`. Users may drop, rename or close that one: the agent then borrows any other database,
 /// until the primary has made `matriarch_agent`.
-struct AgentDatabase {
-    static let usual = "postgres"
+package struct AgentDatabase {
+    package static let usual = "postgres"
     static let spare = "matriarch_agent"
     /// These are tried in this order where nothing else is known.
-    static let wellKnown = [usual, spare, "template1"]
+    package static let wellKnown = [usual, spare, "template1"]
 
     let instance: PostgresInstance
 
@@ -76,7 +76,7 @@ extension Session {
     ///
     /// - Parameter passes: whether the next one is tried after this error, too.
     /// - Throws: any other error; when none takes sessions, that of the first.
-    static func open(
+    package static func open(
         _ parameters: [String: String], inOneOf databases: [String], until deadline: Int64,
         passes: (SQLState) -> Bool = { _ in false }
     ) throws(PostgresError) -> Session {
@@ -99,7 +99,9 @@ extension PostgresInstance {
     /// mend the role, and without a session it would never follow the primary that has.
     ///
     /// - Parameter settings: `name=value`, in place of the agent's usual ones.
-    func openSession(_ settings: [String] = [], until deadline: Int64) throws(PostgresError) -> Session {
+    package func openSession(_ settings: [String] = [], until deadline: Int64) throws(PostgresError)
+        -> Session
+    {
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(settings)
         do { return try openSession(with: parameters, until: deadline) } catch {
@@ -108,7 +110,7 @@ extension PostgresInstance {
         }
     }
 
-    func openSession(with parameters: [String: String], until deadline: Int64) throws(PostgresError)
+    package func openSession(with parameters: [String: String], until deadline: Int64) throws(PostgresError)
         -> Session
     {
         try Session.open(parameters, inOneOf: AgentDatabase(instance: self).candidates, until: deadline)

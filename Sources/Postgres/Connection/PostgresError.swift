@@ -72,7 +72,7 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
         return message.isEmpty ? doing + what : "\(doing)\(what): \(message)"
     }
 
-    static func refused(_ doing: String, _ message: String) -> PostgresError {
+    package static func refused(_ doing: String, _ message: String) -> PostgresError {
         PostgresError(.refused, doing, message)
     }
 }

@@ -6,19 +6,21 @@ internal import Platform
 ///
 /// Not thread-safe: one thread opens, uses and drops it. After an error of any kind but `.server` it is
 /// broken.
-final class Session {
+package final class Session {
     let connection: OpaquePointer
     private(set) var isBroken = false
     /// The names under which the server keeps statements, by their text.
     private var prepared: [String: String] = [:]
 
     /// The rows of an answer as text, nil for NULL.
-    struct Rows {
-        var cells: [[String?]] = []
+    package struct Rows {
+        package var cells: [[String?]] = []
 
-        var first: [String?]? { cells.first }
+        package init(cells: [[String?]] = []) { self.cells = cells }
+
+        package var first: [String?]? { cells.first }
         /// The first column of the first row.
-        var value: String? { cells.first?.first ?? nil }
+        package var value: String? { cells.first?.first ?? nil }
     }
 
     private init(_ connection: OpaquePointer) { self.connection = connection }
@@ -31,7 +33,9 @@ final class Session {
     ///   - parameters: libpq's keywords. `host` should be a directory or an address: looking a name up
     ///     blocks.
     ///   - deadline: of `BootClock`, for the whole of it.
-    static func open(_ parameters: [String: String], until deadline: Int64) throws(PostgresError) -> Session {
+    package static func open(_ parameters: [String: String], until deadline: Int64) throws(PostgresError)
+        -> Session
+    {
         let doing = "connecting to \(parameters["host"] ?? "Postgres")"
         let started = start(parameters)
         guard let connection = started else { throw PostgresError(.lost, doing, "libpq is out of memory") }
@@ -56,7 +60,7 @@ final class Session {
     }
 
     /// Runs one statement with its values.
-    func query(
+    package func query(
         _ statement: String, _ values: [String?] = [], until deadline: Int64
     ) throws(PostgresError) -> Rows {
         try answer(to: statement, sent: send(statement, values, isBinary: false), until: deadline)
@@ -77,7 +81,7 @@ final class Session {
 
     /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
     /// views that is most of the work.
-    func query(repeated statement: String, until deadline: Int64) throws(PostgresError) -> Rows {
+    package func query(repeated statement: String, until deadline: Int64) throws(PostgresError) -> Rows {
         let name = prepared[statement] ?? "repeated_\(prepared.count)"
         if prepared[statement] == nil {
             let sent = PQsendPrepare(connection, name, statement, 0, nil)
@@ -109,7 +113,7 @@ final class Session {
     var database: String { String(cString: PQdb(connection)) }
 
     var serverVersion: Int { Int(PQserverVersion(connection)) }
-    var version: PostgresVersion { PostgresVersion(major: serverVersion / 10_000) }
+    package var version: PostgresVersion { PostgresVersion(major: serverVersion / 10_000) }
 
     // MARK: the work
 

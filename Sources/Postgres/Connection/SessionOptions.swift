@@ -2,7 +2,7 @@
 /// (docs/internals/postgres.md: The agent's sessions).
 ///
 /// Options of a connection go before all that is set for the server, a database or a role.
-enum SessionOptions {
+package enum SessionOptions {
     /// What any role may set, on any major version.
     static let ofEveryMajor = text([
         "role=none", "search_path=pg_catalog", "local_preload_libraries=",
@@ -28,7 +28,7 @@ enum SessionOptions {
     }
 
     /// The options for the agent's own role. No trigger fires, and commits wait for no standby.
-    static func superuser(on version: PostgresVersion) -> String {
+    package static func superuser(on version: PostgresVersion) -> String {
         let own = [
             "synchronous_commit=local", "session_replication_role=replica", "temp_file_limit=-1",
             "track_activities=on", "lc_messages=C",
@@ -55,5 +55,5 @@ enum SessionOptions {
     }
 
     /// Of two options that set the same name, the later one wins.
-    static func text(_ settings: [String]) -> String { settings.map { " -c " + $0 }.joined() }
+    package static func text(_ settings: [String]) -> String { settings.map { " -c " + $0 }.joined() }
 }

@@ -50,10 +50,10 @@ extension Upstream {
 
 extension String {
     /// The string as a quoted value in a configuration file of Postgres.
-    var asSettingValue: String { "'\(escaped("\\'"))'" }
+    package var asSettingValue: String { "'\(escaped("\\'"))'" }
 
     /// Returns the string with a backslash before each of these characters.
-    func escaped(_ special: String) -> String {
+    package func escaped(_ special: String) -> String {
         // By scalars: a quote with an accent after it is another character, and still a quote to Postgres.
         unicodeScalars.reduce(into: "") { escaped, scalar in
             if special.unicodeScalars.contains(scalar) { escaped.unicodeScalars.append("\\") }

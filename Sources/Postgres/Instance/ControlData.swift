@@ -1,10 +1,10 @@
 internal import Consensus
 internal import Platform
-internal import Supervision
+package import Supervision
 
 /// What Postgres's control file says, as `pg_controldata` prints it.
-struct ControlData: Hashable, Sendable {
-    enum State: Hashable, Sendable {
+package struct ControlData: Hashable, Sendable {
+    package enum State: Hashable, Sendable {
         /// Postgres was stopped cleanly as a primary, so the WAL ends with the shutdown checkpoint.
         case shutDown
         case shutDownInRecovery
@@ -16,33 +16,33 @@ struct ControlData: Hashable, Sendable {
         case between(String)
     }
 
-    var systemIdentifier: UInt64
-    var state: State
+    package var systemIdentifier: UInt64
+    package var state: State
     var checkpoint: LSN
     var checkpointTimeline: Timeline
     /// The minimum recovery point; zero when Postgres was not in recovery.
     var minimumRecovery: Position
-    var segmentBytes: UInt64
+    package var segmentBytes: UInt64
     /// Settings of the primary that a standby must not be below, by their names in postgresql.conf.
-    var required: [String: Int]
+    package var required: [String: Int]
 
     /// The newest timeline that this directory certainly was on. After a promotion the checkpoint is still
     /// the old timeline's for a while, but the minimum recovery point is not.
-    var timeline: Timeline { max(checkpointTimeline, minimumRecovery.timeline) }
+    package var timeline: Timeline { max(checkpointTimeline, minimumRecovery.timeline) }
 
     /// A lower bound for the end of the WAL.
     var position: Position {
         Position(timeline: timeline, lsn: max(checkpoint, minimumRecovery.lsn))
     }
 
-    var wasRecovering: Bool { state == .shutDownInRecovery || state == .inRecovery }
+    package var wasRecovering: Bool { state == .shutDownInRecovery || state == .inRecovery }
 
-    static func read(_ instance: PostgresInstance, directory: String? = nil) throws -> ControlData {
+    package static func read(_ instance: PostgresInstance, directory: String? = nil) throws -> ControlData {
         let directory = directory ?? instance.dataDirectory
         return try ControlData(parsing: try instance.run("pg_controldata", ["-D", directory], limit: 10))
     }
 
-    init(parsing text: String) throws {
+    package init(parsing text: String) throws {
         var fields: [Substring: String] = [:]
         for line in text.split(separator: "\n") {
             guard let colon = line.firstIndex(of: ":") else { continue }
@@ -122,14 +122,16 @@ struct ControlData: Hashable, Sendable {
 
 /// The page layout of WAL, to follow a record over page borders (access/xlog_internal.h: a header of 24 bytes
 /// on each page of 8 kB, 40 on the first one of a segment).
-struct WALPages {
-    static let pageBytes: UInt64 = 8192
-    var segmentBytes: UInt64
+package struct WALPages {
+    package static let pageBytes: UInt64 = 8192
+    package var segmentBytes: UInt64
+
+    package init(segmentBytes: UInt64) { self.segmentBytes = segmentBytes }
 
     private func headerBytes(at page: UInt64) -> UInt64 { page % segmentBytes == 0 ? 40 : 24 }
 
     /// A record that begins on a new page begins after the page's header.
-    func start(ofRecordAfter end: LSN) -> LSN {
+    package func start(ofRecordAfter end: LSN) -> LSN {
         end.bytes % Self.pageBytes == 0 ? LSN(end.bytes + headerBytes(at: end.bytes)) : end
     }
 

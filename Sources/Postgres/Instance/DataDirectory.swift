@@ -1,11 +1,11 @@
 internal import Consensus
-internal import Platform
+package import Platform
 internal import Supervision
 
 /// Questions to the data directory itself, whether Postgres runs or not.
-enum DataDirectory {
+package enum DataDirectory {
     /// Whether the directory is missing or empty.
-    static func isAbsent(_ instance: PostgresInstance) -> Bool {
+    package static func isAbsent(_ instance: PostgresInstance) -> Bool {
         guard let names = try? Files.list(instance.dataDirectory) else {
             return !Files.exists(instance.dataDirectory)
         }
@@ -26,12 +26,12 @@ enum DataDirectory {
     }
 
     /// The major version that created the data directory.
-    static func version(_ instance: PostgresInstance) throws(SystemError) -> String {
+    package static func version(_ instance: PostgresInstance) throws(SystemError) -> String {
         try Files.readText(instance.data("PG_VERSION"), limit: 64).filter { !$0.isWhitespace }
     }
 
     /// - Throws: why this Postgres cannot run on the data directory, as a message for the operator.
-    static func checkKind(_ instance: PostgresInstance) throws {
+    package static func checkKind(_ instance: PostgresInstance) throws {
         let directory = instance.dataDirectory
         let owner = try Files.owner(of: directory).uid
         guard owner == OwnUser.uid else {
@@ -58,7 +58,7 @@ enum DataDirectory {
     }
 
     /// - Throws: also for damage, which a clone mends.
-    static func check(_ instance: PostgresInstance) throws {
+    package static func check(_ instance: PostgresInstance) throws {
         try checkKind(instance)
         guard Files.exists(instance.data("global/pg_control")) || Files.exists(instance.tornMarker) else {
             throw PostgresError.refused(
@@ -67,7 +67,7 @@ enum DataDirectory {
     }
 
     /// Also refuses a data directory that must never be started, whatever the state file says.
-    static func checkForStart(_ instance: PostgresInstance) throws {
+    package static func checkForStart(_ instance: PostgresInstance) throws {
         try check(instance)
         if Files.exists(instance.tornMarker) {
             throw PostgresError.refused(
@@ -79,7 +79,7 @@ enum DataDirectory {
     }
 
     /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
-    static func binaryVersion(_ instance: PostgresInstance) throws -> String {
+    package static func binaryVersion(_ instance: PostgresInstance) throws -> String {
         let text = try instance.run("postgres", ["--version"], limit: 10)
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)/#) else {
             throw PostgresError.refused("postgres --version", "it says '\(text)'")

@@ -1,13 +1,13 @@
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// The part of a data directory that belongs to Postgres. Rewinds and clones replace this part and touch
 /// nothing else (docs/internals/rejoin.md: Whose files).
 ///
 /// A `subpath` is a path within the data directory, such as "base/5"; "" is the data directory itself.
-enum PostgresFiles {
+package enum PostgresFiles {
     /// These directories never move, only their contents do, because each may be a link or a mount point.
-    static let directories = [
+    package static let directories = [
         "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify",
         "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc",
         "pg_twophase", "pg_wal", "pg_xact",
@@ -34,7 +34,7 @@ enum PostgresFiles {
     ]
 
     /// The names in `directory` that are Postgres's, if it is the given subpath of a data directory.
-    static func names(in directory: String, as subpath: String) throws -> [String] {
+    package static func names(in directory: String, as subpath: String) throws -> [String] {
         guard Files.isDirectory(directory) else { return [] }
         if subpath.isEmpty { return (directories + companions).filter { Files.exists("\(directory)/\($0)") } }
         let names = try Files.list(directory)
@@ -90,7 +90,7 @@ enum PostgresFiles {
     }
 
     /// Removes Postgres's files from a directory, durably.
-    static func remove(_ subpath: String = "", in directory: String) throws {
+    package static func remove(_ subpath: String = "", in directory: String) throws {
         let names = try names(in: directory, as: subpath)
         for name in names {
             let (inner, path) = (child(name, of: subpath), "\(directory)/\(name)")
@@ -107,7 +107,7 @@ enum PostgresFiles {
     }
 
     /// A link, a mount point and a directory with somebody's files in it stay.
-    static func removeIfEmpty(_ path: String) throws(SystemError) {
+    package static func removeIfEmpty(_ path: String) throws(SystemError) {
         do { try system("rmdir", path) { rmdir(path) } } catch {
             guard [ENOTDIR, EBUSY, ENOTEMPTY, EEXIST].contains(error.code) else { throw error }
         }

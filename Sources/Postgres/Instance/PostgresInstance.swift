@@ -56,27 +56,40 @@ public struct PostgresInstance: Hashable, Sendable {
     /// The application name of all our own sessions.
     static let applicationName = "matriarchd"
 
-    func data(_ name: String) -> String { dataDirectory + "/" + name }
-    func program(_ name: String) -> String { binDirectory + "/" + name }
+    package func data(_ name: String) -> String { dataDirectory + "/" + name }
+    package func program(_ name: String) -> String { binDirectory + "/" + name }
 
-    var standbySignal: String { data("standby.signal") }
+    package var standbySignal: String { data("standby.signal") }
     var bootstrapMarker: String { data("matriarch.founding") }
     /// The old data directory, kept until the clone that replaced it is valid.
-    var previousDirectory: String { dataDirectory + ".previous" }
+    package var previousDirectory: String { dataDirectory + ".previous" }
     /// A clone or a first database is built here. Anything found here at the start is a leftover.
-    var unfinishedDirectory: String { dataDirectory + ".unfinished" }
+    package var unfinishedDirectory: String { dataDirectory + ".unfinished" }
 
     /// Existing data that the cluster will be bootstrapped from, and the marker that it carries until then.
-    var adoptedDirectory: String { dataDirectory + ".adopted" }
-    var adoptedMarker: String { data("matriarch.adopted") }
+    package var adoptedDirectory: String { dataDirectory + ".adopted" }
+    package var adoptedMarker: String { data("matriarch.adopted") }
+    /// What `adoptedMarker` holds in a standby's data. In a primary's it is empty.
+    package static let adoptedStandbyMark = Array("standby\n".utf8)
+
+    /// Whether the data is an adopted primary's, on which no agent has started Postgres.
+    var holdsAdoptedPrimary: Bool { Files.size(of: adoptedMarker) == 0 }
+
+    /// Such data counts as absent until a bootstrap takes it, since only a node without data bootstraps.
+    var awaitsBootstrap: Bool { holdsAdoptedPrimary && !Files.exists(bootstrapMarker) }
+
+    /// These hold the rules and the maps of adopted data until the cluster's document does.
+    package static func adoptedAccessFiles(in directory: String) -> [String] {
+        ["hba", "ident"].map { "\(directory)/matriarch.adopted_\($0)" }
+    }
 
     /// This marker exists while the data directory is neither the old nor the new data, for readers that have
     /// no other state.
-    var tornMarker: String { dataDirectory + ".rewinding" }
+    package var tornMarker: String { dataDirectory + ".rewinding" }
     /// WAL that this member gave up in failovers is kept here for the operator. The agent never reads it.
-    var divergedDirectory: String { dataDirectory + ".diverged" }
+    package var divergedDirectory: String { dataDirectory + ".diverged" }
     /// Where release 0.2 kept this node's own configuration during a rewind or a clone.
-    var keptDirectory: String { dataDirectory + ".wal" }
+    package var keptDirectory: String { dataDirectory + ".wal" }
 
     /// Connection parameters of the agent's own role over the unix socket.
     ///
@@ -99,7 +112,7 @@ public struct PostgresInstance: Hashable, Sendable {
     }
 
     /// The version of the data directory, or else of the programs; major 0 when neither can be read.
-    var version: PostgresVersion {
+    package var version: PostgresVersion {
         let text = (try? DataDirectory.version(self)) ?? (try? DataDirectory.binaryVersion(self))
         return PostgresVersion(major: text.flatMap { Int($0) } ?? 0)
     }
@@ -108,7 +121,9 @@ public struct PostgresInstance: Hashable, Sendable {
     ///
     /// - Parameter keepsLog: false for a probe, which must not wait for the disk of the logs.
     /// - Throws: with the last lines of its output, when it fails or needs longer than `limit` seconds.
-    func run(_ name: String, _ arguments: [String], limit: Int64, keepsLog: Bool = false) throws -> String {
+    package func run(_ name: String, _ arguments: [String], limit: Int64, keepsLog: Bool = false) throws
+        -> String
+    {
         let (exit, output, error) = try ChildProcess.run(
             program(name), arguments, environment: Self.plainEnvironment,
             until: BootClock.now() + limit * 1_000_000_000)
@@ -121,7 +136,7 @@ public struct PostgresInstance: Hashable, Sendable {
     }
 
     /// Our environment without what would change how Postgres's programs behave or speak.
-    static var plainEnvironment: [String: String] {
+    package static var plainEnvironment: [String: String] {
         var variables = ChildProcess.ownEnvironment.filter { !$0.key.hasPrefix("PG") }
         variables["LC_ALL"] = "C"
         return variables

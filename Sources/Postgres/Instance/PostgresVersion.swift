@@ -1,7 +1,7 @@
 /// A major version of PostgreSQL and what it can do (docs/internals/postgres-versions.md).
-struct PostgresVersion {
+package struct PostgresVersion {
     /// 0 when the version is not known. Such a version has no feature.
-    let major: Int
+    package let major: Int
 
     static let supported = 14...18
 

@@ -1,5 +1,5 @@
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// A worker thread's access to the guard: one short connection per request, under the agent's own session.
 public struct GuardEndpoint: Sendable {
@@ -39,13 +39,13 @@ public struct GuardEndpoint: Sendable {
 }
 
 /// The running postmaster, proven to be the one of our data directory.
-struct Postmaster {
+package struct Postmaster {
     let instance: PostgresInstance
-    let entry: ProcessTable.Entry
+    package let entry: ProcessTable.Entry
 
     /// Finds the postmaster by postmaster.pid, which alone proves nothing: the PID may have passed to another
     /// process.
-    static func find(_ instance: PostgresInstance) -> Postmaster? {
+    package static func find(_ instance: PostgresInstance) -> Postmaster? {
         PostmasterFile(in: instance.dataDirectory)?.pid.flatMap { Postmaster(instance, pid: $0) }
     }
 

@@ -52,7 +52,7 @@ extension PostgresInstance {
     }
 
     /// - Parameter text: what `postgres --version` says.
-    static func objection(toRelease text: String) -> PreflightFailure? {
+    package static func objection(toRelease text: String) -> PreflightFailure? {
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)\.(\d+)/#),
             let major = Int(match.1), let minor = Int(match.2),
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least

@@ -1,30 +1,34 @@
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// A Postgres that runs outside the guard, for a trial, a restore or a conversion. No client reaches it, and
 /// it ends with the thread that started it.
-enum PrivateServer {
-    typealias Settings = [(String, String)]
+package enum PrivateServer {
+    package typealias Settings = [(String, String)]
 
     /// Its messages are read by the agent, and none goes to the server log.
-    static let messages = [
+    package static let messages = [
         ("logging_collector", "off"), ("log_destination", "stderr"), ("log_min_messages", "warning"),
         ("log_error_verbosity", "default"), ("lc_messages", "C"),
     ]
-    static let noRecoveryTarget = ["", "_name", "_xid", "_time", "_lsn"].map { ("recovery_target" + $0, "") }
+    package static let noRecoveryTarget = ["", "_name", "_xid", "_time", "_lsn"].map {
+        ("recovery_target" + $0, "")
+    }
 
     /// PostgreSQL 14 empties this directory at a start, and it may be the member's.
-    static func ownStatistics(on version: PostgresVersion) -> Settings {
+    package static func ownStatistics(on version: PostgresVersion) -> Settings {
         version.major < 15 ? [("stats_temp_directory", "pg_stat_tmp")] : []
     }
 
     /// It must not speak to systemd in the agent's name.
-    static var environment: [String: String] {
+    package static var environment: [String: String] {
         PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
     }
 
     /// Starts a postmaster. After SIGQUIT it still removes its shared memory.
-    static func start(_ instance: PostgresInstance, _ arguments: [String], keeping bytes: Int = 1 << 16)
+    package static func start(
+        _ instance: PostgresInstance, _ arguments: [String], keeping bytes: Int = 1 << 16
+    )
         throws(SystemError) -> ChildProcess
     {
         try ChildProcess.spawn(
@@ -33,7 +37,7 @@ enum PrivateServer {
     }
 
     /// Runs statements, one on a line, in single-user mode, where no password is needed.
-    static func runAlone(
+    package static func runAlone(
         _ instance: PostgresInstance, _ statements: String, _ settings: Settings, until deadline: Int64 = .max
     ) throws -> (isSuccess: Bool, output: String, error: String) {
         // Without a checkpointer nobody tells a commit that it need not wait.

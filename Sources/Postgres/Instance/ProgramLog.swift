@@ -5,7 +5,7 @@ extension PostgresInstance {
     private static let mostLogBytes = 1 << 20
 
     /// The last lines, after the first error line if that is further up. Secret settings are hidden.
-    static func errorLines(_ text: String) -> String {
+    package static func errorLines(_ text: String) -> String {
         let lines = text.split(whereSeparator: \.isNewline)
         let first = lines.dropLast(4).first { line in
             ["FATAL: ", "PANIC: ", "ERROR: ", "error: "].contains { line.contains($0) }
@@ -20,7 +20,7 @@ extension PostgresInstance {
     /// Keeps the end of what a program said.
     ///
     /// - Returns: the words that name the file, to be added to the error.
-    func keepLog(of program: String, _ text: String) -> String {
+    package func keepLog(of program: String, _ text: String) -> String {
         guard let file = logFile(of: program) else { return "" }
         do {
             try Files.makeDirectory(Files.directory(of: file))
@@ -29,7 +29,7 @@ extension PostgresInstance {
         } catch { return " (its log can't be kept: \(error))" }
     }
 
-    func cause(ofFailed program: String, saying text: String) -> String {
+    package func cause(ofFailed program: String, saying text: String) -> String {
         Self.errorLines(text) + keepLog(of: program, text)
     }
 }

@@ -1,5 +1,5 @@
 internal import Platform
-internal import Supervision
+package import Supervision
 
 /// The file in the state directory that names Postgres' programs after a major upgrade, so that nobody has to
 /// edit `postgres_bin_directory` (docs/internals/upgrade.md: Files of an upgrade).
@@ -31,7 +31,7 @@ extension PostgresInstance {
     /// Finds another major version's programs: where the operator said, or else beside the present ones.
     ///
     /// - Parameter names: the programs that must be there.
-    func find(
+    package func find(
         _ programs: PostgresPrograms, needing names: [String] = ["postgres"],
         remedy: String = "install it on this member, or name its programs with --bin-directory"
     ) throws -> String {
@@ -56,7 +56,7 @@ extension PostgresInstance {
     }
 
     /// The same instance with the programs of this major version.
-    func withPrograms(_ programs: PostgresPrograms) throws -> PostgresInstance {
+    package func withPrograms(_ programs: PostgresPrograms) throws -> PostgresInstance {
         var other = self
         other.binDirectory = try find(programs)
         return other

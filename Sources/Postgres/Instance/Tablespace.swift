@@ -5,10 +5,10 @@ internal import Platform
 ///
 /// A clone is built in a directory of ours inside the tablespace and then swapped with what Postgres had
 /// there. So it needs no rights on the parent directory and no room on another disk.
-struct Tablespace: Hashable {
+package struct Tablespace: Hashable {
     /// The name of its link in pg_tblspc.
     let oid: String
-    let path: String
+    package let path: String
 
     private static let stagingName = "matriarch.unfinished"
     private static let previousName = "matriarch.previous"
@@ -30,7 +30,7 @@ struct Tablespace: Hashable {
     }
 
     /// The tablespaces that a data directory links to. A tablespace inside the data directory has no link.
-    static func linked(from directory: String) -> [Tablespace] {
+    package static func linked(from directory: String) -> [Tablespace] {
         let links = directory + "/pg_tblspc"
         return ((try? Files.list(links)) ?? []).sorted().compactMap { oid in
             guard var path = Files.target(of: "\(links)/\(oid)") else { return nil }
@@ -47,7 +47,7 @@ struct Tablespace: Hashable {
     }
 
     /// Removes what Postgres of this version keeps in the tablespace.
-    func remove(_ version: String) throws {
+    package func remove(_ version: String) throws {
         for name in Self.contents(path, version: version) { try Files.removeTree("\(path)/\(name)") }
     }
 

@@ -1,6 +1,6 @@
 internal import Issuing
 internal import Platform
-internal import Supervision
+package import Supervision
 internal import Synchronization
 
 /// How this member proves itself to the source of its WAL, and verifies that source.
@@ -77,5 +77,5 @@ struct ClientTLS {
 }
 
 extension ClusterAuthority {
-    init(_ keys: ClusterKeys) { self.init(key: keys.current, former: keys.former) }
+    package init(_ keys: ClusterKeys) { self.init(key: keys.current, former: keys.former) }
 }

@@ -1,12 +1,12 @@
 internal import Config
 internal import Glibc
 internal import Issuing
-internal import Platform
+package import Platform
 internal import Supervision
 
 /// What the operator has set of TLS, in postgresql.conf, by `config set` or by ALTER SYSTEM, and whether
 /// Postgres could use it.
-struct OperatorTLS {
+package struct OperatorTLS {
     /// Why a file is of no use, and what would be right.
     struct Unusable: Error, CustomStringConvertible {
         let description: String
@@ -19,17 +19,17 @@ struct OperatorTLS {
 
     /// The settings whose value in postgresql.auto.conf the agent may replace. It keeps the operator's in
     /// `matriarch.NAME`.
-    static let replaceable = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file"]
+    package static let replaceable = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file"]
 
     private let instance: PostgresInstance
     private let values: [String: String]
     /// What postgresql.auto.conf holds, also the agent's values.
     let automatic: [String: String]
     /// What the operator has set by ALTER SYSTEM.
-    let altered: [String: String]
+    package let altered: [String: String]
 
     /// - Parameter shared: the cluster's settings; nil for those that are on disk.
-    init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
+    package init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
         self.instance = instance
         var values = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         // Debian's package sets its placeholder certificate, which no client can verify.
@@ -54,7 +54,7 @@ struct OperatorTLS {
     private let isPlaceholder: Bool
 
     /// Postgres takes any prefix of its words.
-    static func isTrue(_ value: String?) -> Bool {
+    package static func isTrue(_ value: String?) -> Bool {
         guard let word = value?.lowercased(), !word.isEmpty else { return false }
         return word == "on" || word == "1" || "true".hasPrefix(word) || "yes".hasPrefix(word)
     }
@@ -147,7 +147,7 @@ struct OperatorTLS {
     }
 
     /// A PEM file in the form in which it can follow another.
-    static func text(of path: String) throws(SystemError) -> String {
+    package static func text(of path: String) throws(SystemError) -> String {
         let bytes = try Files.readAll(path, limit: 1 << 20)
         let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
         return String(decoding: bytes.dropFirst(bytes.starts(with: mark) ? 3 : 0), as: UTF8.self) + "\n"

@@ -3,12 +3,12 @@ internal import Supervision
 
 /// The files of the setting `tls`. They lie in the runtime directory, so no backup holds a key
 /// (docs/internals/security.md).
-struct TLSFiles {
+package struct TLSFiles {
     /// What the first line of the settings file records.
-    struct State: Equatable {
+    package struct State: Equatable {
         var stage: TLSStage
         /// A standby can't verify the server's certificate by the agents' authority.
-        var isOwnCertificate: Bool
+        package var isOwnCertificate: Bool
         /// When the server's certificate was issued, in units of `renewal` since 1970.
         var period: Int64
 
@@ -20,25 +20,27 @@ struct TLSFiles {
     /// The server's certificate is issued anew so often, in seconds.
     static let renewal: Int64 = 30 * 86_400
     /// Far longer than `renewal`, so that clocks may be wrong by a year.
-    static let lifetime: Int64 = 730 * 86_400
+    package static let lifetime: Int64 = 730 * 86_400
 
     /// It differs from the recorded one also after a clock was set back.
     static var period: Int64 { WallClock.now().seconds / renewal }
 
-    let directory: String
+    package let directory: String
 
-    init(_ instance: PostgresInstance) { directory = "\(instance.runtimeDirectory)/\(Self.directoryName)" }
+    package init(_ instance: PostgresInstance) {
+        directory = "\(instance.runtimeDirectory)/\(Self.directoryName)"
+    }
 
     /// Certificate, chain and key share one file, so that no reader sees one without the other.
-    var server: String { directory + "/server.pem" }
+    package var server: String { directory + "/server.pem" }
     /// The authorities whose clients the server accepts.
-    var trusted: String { directory + "/trusted.pem" }
+    package var trusted: String { directory + "/trusted.pem" }
     var client: String { directory + "/client.pem" }
     /// The authorities by which a standby verifies its source.
     var roots: String { directory + "/roots.pem" }
     /// Never exists. Naming it keeps libpq away from the files in `~/.postgresql`.
-    var absent: String { directory + "/none" }
-    var settings: String { "\(directory)/\(Self.settingsName)" }
+    package var absent: String { directory + "/none" }
+    package var settings: String { "\(directory)/\(Self.settingsName)" }
     /// Exists until the running Postgres is known to have loaded the other files.
     var unloaded: String { directory + "/unloaded" }
     /// Exists beside `unloaded` if other members depend on that load.
@@ -49,7 +51,7 @@ struct TLSFiles {
     var includeLine: String { "include_if_exists \(settings.asSettingValue)\n" }
 
     /// Nil while `tls` is off here.
-    var state: State? {
+    package var state: State? {
         let words = (try? Files.readText(settings))?.prefix { $0 != "\n" }.split(separator: " ") ?? []
         guard words.count == 4, let stage = TLSStage(rawValue: String(words[1])),
             let isOwn = Bool(String(words[2])), let period = Int64(words[3])

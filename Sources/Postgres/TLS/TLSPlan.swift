@@ -3,21 +3,22 @@ internal import Platform
 public import Supervision
 
 /// What Postgres is to present and to trust at a stage, given the operator's settings. It needs no key.
-struct TLSPlan {
-    private(set) var state: TLSFiles.State
-    private(set) var settings: [String: String]
+package struct TLSPlan {
+    package private(set) var state: TLSFiles.State
+    package private(set) var settings: [String: String]
     /// The authorities that are trusted beside the agents', in PEM form.
     private(set) var otherAuthorities = ""
     /// Changes to postgresql.auto.conf, which wins over every file; a nil value is a reset.
     private(set) var alterations: [(name: String, value: String?)] = []
     /// The operator's files that are not used, and what happens instead.
-    private(set) var complaints: [String] = []
+    package private(set) var complaints: [String] = []
 
     private let files: TLSFiles
 
     /// - Parameter isRunning: Postgres keeps an operator's certificate that it has loaded, even if the files
     ///   are of no use now. A start would fail with them, so it gets the agents'.
-    init(_ stage: TLSStage, _ own: OperatorTLS, _ instance: PostgresInstance, isRunning: Bool) throws {
+    package init(_ stage: TLSStage, _ own: OperatorTLS, _ instance: PostgresInstance, isRunning: Bool) throws
+    {
         files = TLSFiles(instance)
         state = TLSFiles.State(stage: stage, isOwnCertificate: false, period: TLSFiles.period)
         settings = ["ssl_ca_file": files.trusted]

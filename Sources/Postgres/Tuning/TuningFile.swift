@@ -1,10 +1,10 @@
-internal import Config
+package import Config
 internal import Platform
 internal import Supervision
 
 /// The file with the values of `Tuning`. postgresql.conf includes it first, so that every other value wins.
-struct TuningFile {
-    static let name = "matriarch_tuning.conf"
+package struct TuningFile {
+    package static let name = "matriarch_tuning.conf"
 
     let instance: PostgresInstance
 
@@ -17,7 +17,7 @@ struct TuningFile {
     private var path: String { instance.data(Self.name) }
     private var main: String { instance.data("postgresql.conf") }
 
-    static func isIncluded(by line: SettingLine) -> Bool {
+    package static func isIncluded(by line: SettingLine) -> Bool {
         line.name == "include_if_exists" && line.value == name
     }
 

@@ -1,6 +1,6 @@
 internal import Consensus
-internal import Platform
-internal import Supervision
+package import Platform
+package import Supervision
 
 /// A standby that refuses connections until it has received more WAL.
 ///
@@ -8,8 +8,10 @@ internal import Supervision
 /// transactions to show, and waits for a record that tells (standby.c, STANDBY_SNAPSHOT_PENDING). With the
 /// gate closed none comes. The end of its WAL can be read all the same, because a fast stop leaves it in the
 /// control file. It is noted beside the data directory, and is true as long as the gate stays closed.
-struct ClosedStandby {
+package struct ClosedStandby {
     let instance: PostgresInstance
+
+    package init(instance: PostgresInstance) { self.instance = instance }
 
     private var marker: String { instance.dataDirectory + ".end" }
 
@@ -26,12 +28,12 @@ struct ClosedStandby {
         try Files.replaceDurably(marker, Array("\(end.timeline) \(end.lsn)\n".utf8))
     }
 
-    func forget() throws(SystemError) { if Files.exists(marker) { try Files.removeDurably(marker) } }
+    package func forget() throws(SystemError) { if Files.exists(marker) { try Files.removeDurably(marker) } }
 
     /// Reads where the WAL of a stopped standby ends.
     ///
     /// - Throws: also when there may be more to replay.
-    func read() throws -> Position {
+    package func read() throws -> Position {
         let control = try ControlData.read(instance)
         let end = control.minimumRecovery
         let wal = WALDirectory(instance.dataDirectory)

@@ -1,5 +1,5 @@
 internal import Platform
-internal import Supervision
+package import Supervision
 internal import Synchronization
 
 /// The gate through which WAL comes in (protocol: Freeze).
@@ -8,17 +8,19 @@ internal import Synchronization
 /// at each connect. Without the file no walreceiver can connect, whatever the startup process still believes.
 ///
 /// Closing is flushed. Opening is not: clients wait for it, and where it is lost the gate is closed.
-struct Gate {
+package struct Gate {
     static let service = "matriarch_upstream"
 
     let instance: PostgresInstance
 
-    var serviceFile: String { instance.runtimeDirectory + "/upstream.conf" }
+    package init(instance: PostgresInstance) { self.instance = instance }
+
+    package var serviceFile: String { instance.runtimeDirectory + "/upstream.conf" }
     /// The managed settings include this file.
-    var settingsFile: String { instance.data("matriarch_upstream.conf") }
+    package var settingsFile: String { instance.data("matriarch_upstream.conf") }
 
     /// The variables for the postmaster's environment.
-    var environment: [String: String] { ["PGSERVICEFILE": serviceFile] }
+    package var environment: [String: String] { ["PGSERVICEFILE": serviceFile] }
 
     var hasService: Bool { Files.exists(serviceFile) }
 
@@ -38,7 +40,7 @@ struct Gate {
     }
 
     /// - Parameter isSparse: new segments are not filled with zeros first, until `fillSegments`.
-    func open(to upstream: Upstream, isSparse: Bool) throws {
+    package func open(to upstream: Upstream, isSparse: Bool) throws {
         var lines = [
             "[\(Self.service)]", "host=\(upstream.address)", "port=\(upstream.port)", "user=\(upstream.role)",
             "password=\(upstream.password)", "application_name=\(upstream.applicationName)",

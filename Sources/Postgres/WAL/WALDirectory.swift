@@ -1,29 +1,30 @@
 internal import Consensus
-internal import Platform
-internal import Supervision
+package import Platform
+package import Supervision
 
 /// How Postgres names what lies in pg_wal.
-enum WALNames {
-    static func history(_ timeline: Timeline) -> String { hexadecimal(timeline) + ".history" }
+package enum WALNames {
+    package static func history(_ timeline: Timeline) -> String { hexadecimal(timeline) + ".history" }
 
-    static func timeline(ofHistory name: String) -> Timeline? {
+    package static func timeline(ofHistory name: String) -> Timeline? {
         guard name.hasSuffix(".history"), name.utf8.count == 16 else { return nil }
         return Timeline(name.prefix(8), radix: 16)
     }
 
-    static func segment(_ position: LSN, timeline: Timeline, segmentBytes: UInt64) -> String {
+    package static func segment(_ position: LSN, timeline: Timeline, segmentBytes: UInt64) -> String {
         let number = position.bytes / segmentBytes
         let perFile = (UInt64(1) << 32) / segmentBytes
         return hexadecimal(timeline) + hexadecimal(UInt32(number / perFile))
             + hexadecimal(UInt32(number % perFile))
     }
 
-    static func timeline(ofSegment name: String) -> Timeline? {
+    package static func timeline(ofSegment name: String) -> Timeline? {
         name.utf8.count == 24 ? Timeline(name.prefix(8), radix: 16) : nil
     }
 
     /// Parses a segment's name; nil for every other name.
-    static func segment(_ name: String, segmentBytes: UInt64) -> (timeline: Timeline, number: UInt64)? {
+    package static func segment(_ name: String, segmentBytes: UInt64) -> (timeline: Timeline, number: UInt64)?
+    {
         guard let timeline = timeline(ofSegment: name),
             let high = UInt64(name.dropFirst(8).prefix(8), radix: 16),
             let low = UInt64(name.suffix(8), radix: 16)
@@ -38,16 +39,18 @@ enum WALNames {
 }
 
 /// A timeline's ancestors and where each of them was left.
-struct TimelineHistory: Hashable {
-    struct Branch: Hashable {
-        var timeline: Timeline
-        var left: LSN
+package struct TimelineHistory: Hashable {
+    package struct Branch: Hashable {
+        package var timeline: Timeline
+        package var left: LSN
+
+        package init(timeline: Timeline, left: LSN) { (self.timeline, self.left) = (timeline, left) }
     }
 
     /// The branches, oldest first. A placeholder has none.
-    var branches: [Branch]
+    package var branches: [Branch]
 
-    init(parsing text: String) {
+    package init(parsing text: String) {
         branches = text.split(whereSeparator: \.isNewline).compactMap { line in
             let words = line.split { $0 == "\t" || $0 == " " }
             guard words.count >= 2, let timeline = Timeline(words[0]), let left = LSN(String(words[1])) else {
@@ -58,15 +61,15 @@ struct TimelineHistory: Hashable {
     }
 
     /// Where this timeline begins.
-    var start: LSN? { branches.last?.left }
+    package var start: LSN? { branches.last?.left }
 
     /// The timeline whose file holds segment `number`. Of the timelines that share it that is the newest,
     /// which begins with a copy of what its parent has there.
-    func timeline(of number: UInt64, segmentBytes: UInt64, newest: Timeline) -> Timeline {
+    package func timeline(of number: UInt64, segmentBytes: UInt64, newest: Timeline) -> Timeline {
         branches.first { $0.left.bytes / segmentBytes > number }?.timeline ?? newest
     }
 
-    func left(_ timeline: Timeline) -> LSN? { branches.first { $0.timeline == timeline }?.left }
+    package func left(_ timeline: Timeline) -> LSN? { branches.first { $0.timeline == timeline }?.left }
 
     /// - Parameter own: the timeline whose history this is.
     func forks(leadingTo own: Timeline) -> [TimelineFork] {
@@ -77,10 +80,10 @@ struct TimelineHistory: Hashable {
 }
 
 /// The directory pg_wal, as far as timelines are concerned (docs/internals/wal.md).
-struct WALDirectory {
-    let path: String
+package struct WALDirectory {
+    package let path: String
 
-    init(_ dataDirectory: String) { path = dataDirectory + "/pg_wal" }
+    package init(_ dataDirectory: String) { path = dataDirectory + "/pg_wal" }
 
     func hasSegment(of timeline: Timeline) throws -> Bool {
         try Files.list(path).contains { WALNames.timeline(ofSegment: $0) == timeline }
@@ -101,7 +104,7 @@ struct WALDirectory {
     }
 
     /// Nil when there is no such file.
-    func history(_ timeline: Timeline) -> TimelineHistory? {
+    package func history(_ timeline: Timeline) -> TimelineHistory? {
         guard let text = try? Files.readText("\(path)/\(WALNames.history(timeline))") else { return nil }
         return TimelineHistory(parsing: text)
     }
@@ -112,7 +115,7 @@ struct WALDirectory {
     /// A timeline counts only from where it begins: before that the same bytes are its parent's.
     ///
     /// - Parameter histories: the result of `historyTimelines`, if the caller has it already.
-    func timeline(
+    package func timeline(
         atEnd end: LSN, segmentBytes: UInt64, knownToBe least: Timeline, histories: [Timeline]? = nil
     ) throws(SystemError) -> Timeline {
         let last = LSN(end.bytes == 0 ? 0 : end.bytes - 1)
@@ -138,7 +141,7 @@ struct WALDirectory {
     /// - Parameter limit: the newest timeline that may be followed; nil while the cluster's history is
     ///   unknown.
     /// - Parameter history: the timelines that may be followed at all; nil likewise.
-    func sanitize(
+    package func sanitize(
         for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil
     ) throws(SystemError) -> [Timeline] {
         let own = control.timeline

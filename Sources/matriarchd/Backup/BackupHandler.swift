@@ -1,3 +1,4 @@
+import Backup
 import Config
 import Consensus
 import Control

@@ -1,3 +1,4 @@
+import Backup
 import Consensus
 import Control
 import FoundationEssentials

@@ -1,3 +1,4 @@
+import Backup
 import Control
 import Postgres
 import Supervision

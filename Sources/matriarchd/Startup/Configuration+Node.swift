@@ -2,6 +2,7 @@ import Config
 import Consensus
 import Control
 import Glibc
+import Migration
 import Peers
 import Platform
 import Postgres

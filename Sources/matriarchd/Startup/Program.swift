@@ -2,6 +2,7 @@ import Config
 import Control
 import FoundationEssentials
 import Glibc
+import Migration
 import Platform
 import Postgres
 

@@ -1,17 +1,17 @@
-internal import Supervision
+package import Supervision
 
 /// The comment on the agent's role: which password of the operator's role was set last, and whether `attach`
 /// isolates applications (docs/internals/postgres.md: Roles).
 ///
 /// It commits together with that password, so every copy of the data has both or neither.
-enum RoleMarker {
+package enum RoleMarker {
     private static let head = "Kept by matriarchd; do not change."
     private static let isolation = " Applications are isolated."
     /// What `adopt` leaves. With the second, the operator's role keeps its password until a rotation.
-    static let adopted = "Made by matriarch adopt."
-    static let adoptedWithPassword = adopted + " The password of the operator role stays."
+    package static let adopted = "Made by matriarch adopt."
+    package static let adoptedWithPassword = adopted + " The password of the operator role stays."
 
-    static func text(_ configuration: ManagedConfiguration) -> String {
+    package static func text(_ configuration: ManagedConfiguration) -> String {
         let revision = configuration.security?.operatorPasswordRevision ?? 0
         let isIsolating = configuration.security?.isolatesApplications == true
         return "\(head) Operator password \(revision) of cluster \(configuration.clusterID) is set."

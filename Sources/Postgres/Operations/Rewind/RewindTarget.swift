@@ -6,12 +6,12 @@ internal import Supervision
 ///
 /// It lies in the data directory. WAL and tablespaces get a directory of the same name where they are, so
 /// files only change their names, on whichever disk they lie.
-struct RewindTarget {
-    static let name = "matriarch.rewinding"
+package struct RewindTarget {
+    package static let name = "matriarch.rewinding"
 
     let instance: PostgresInstance
 
-    var path: String { instance.data(Self.name) }
+    package var path: String { instance.data(Self.name) }
     private var walRoom: String { instance.data("pg_wal/" + Self.name) }
     /// This directory holds hard links to the segments from before the fork.
     private var keptWAL: String { walRoom + "/kept" }
@@ -80,7 +80,7 @@ struct RewindTarget {
     }
 
     /// Removes the directory and its content, which is worthless unless `lendData` is under way.
-    func remove() throws {
+    package func remove() throws {
         for space in Tablespace.linked(from: path) { try Files.removeTree(space.rewinding) }
         try Files.removeTree(walRoom)
         try Files.removeTree(path)

@@ -3,12 +3,12 @@ internal import Supervision
 
 /// What `default_transaction_read_only` alone does not do when a disk is full: it would bar the operator too,
 /// and no transaction that has begun.
-struct WriteBar {
+package struct WriteBar {
     private static let setting = "default_transaction_read_only"
 
     /// The settings of every member while writes are refused. Reads write page images to the WAL when they
     /// set hint bits, so those are compressed.
-    static let settings: [(key: String, value: String)] = [
+    package static let settings: [(key: String, value: String)] = [
         (setting, "on"), ("wal_compression", "on"),
         ("matriarch.read_only_reason", "a disk is nearly full (disk_read_only_at): see matriarch status"),
     ]

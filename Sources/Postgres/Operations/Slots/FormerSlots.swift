@@ -6,8 +6,10 @@ internal import Supervision
 ///
 /// The mark is a file in the slot's own directory. Postgres removes it with the slot, and no base backup has
 /// it.
-struct FormerSlots {
+package struct FormerSlots {
     let instance: PostgresInstance
+
+    package init(instance: PostgresInstance) { self.instance = instance }
 
     static let markName = "matriarch.former"
 
@@ -18,7 +20,7 @@ struct FormerSlots {
     ///
     /// - Parameter certain: the slots that can't be a user's, each with its standby's name as it would be
     ///   written in a slot's. Their mark holds how many slots there were, and that name.
-    func mark(_ slots: [String], certain: [String: String]) throws {
+    package func mark(_ slots: [String], certain: [String: String]) throws {
         for slot in slots where certain[slot] != nil || !Files.exists(markFile(slot)) {
             let text = certain[slot].map { "\(slots.count) \($0)\n" } ?? ""
             try Files.replaceDurably(markFile(slot), Array(text.utf8))
@@ -26,7 +28,7 @@ struct FormerSlots {
     }
 
     /// Postgres must be stopped. If this gets no further than the new name, Postgres removes the rest.
-    func remove(_ slot: String) throws {
+    package func remove(_ slot: String) throws {
         let doomed = "\(directory)/\(slot).tmp"
         try Files.removeTree(doomed)
         try Files.renameDurably("\(directory)/\(slot)", to: doomed)

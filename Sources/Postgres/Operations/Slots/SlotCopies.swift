@@ -2,7 +2,7 @@ internal import Platform
 internal import Supervision
 
 /// Maintains a standby's copies of the primary's logical slots (protocol: Logical slots).
-struct SlotCopies {
+package struct SlotCopies {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
@@ -102,7 +102,7 @@ struct SlotCopies {
     }
 
     /// Abridges a list of names for an event.
-    static func list(_ names: [String]) -> String { SlotList.abridged(names).joined(separator: ", ") }
+    package static func list(_ names: [String]) -> String { SlotList.abridged(names).joined(separator: ", ") }
 
     /// Turns the slot copies into this primary's own slots.
     func releaseSlotCopies(_ session: Session) throws {

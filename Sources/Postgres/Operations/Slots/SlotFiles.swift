@@ -1,11 +1,11 @@
 internal import Platform
-internal import Supervision
+package import Supervision
 
 /// The file in which Postgres keeps a slot (replication/slot.c, ReplicationSlotOnDisk), as far as versions 14
 /// to 18 agree on it.
-struct SlotState {
+package struct SlotState {
     private(set) var bytes: [UInt8]
-    let name: String
+    package let name: String
 
     private static let magic: UInt64 = 0x105_1CA1
     /// The header holds magic, checksum, version and length. The slot's data follows.
@@ -37,14 +37,14 @@ struct SlotState {
     }
 
     /// A logical slot is bound to a database, and a physical slot is not.
-    var isLogical: Bool { self[Field.database] != 0 }
+    package var isLogical: Bool { self[Field.database] != 0 }
     /// Postgres removes all others when it starts.
     var isPersistent: Bool { self[Field.persistency] == 0 }
     /// Decoding begins at this LSN, so the WAL from here on is needed.
     var restart: LSN { LSN(self[Field.restart]) }
     var confirmed: LSN { LSN(self[Field.confirmed]) }
     var isFailover: Bool { hasFailoverFields && self[Field.failover] != 0 }
-    var isSynced: Bool { hasFailoverFields && self[Field.synced] != 0 }
+    package var isSynced: Bool { hasFailoverFields && self[Field.synced] != 0 }
 
     func confirming(_ lsn: LSN) -> SlotState { setting(Field.confirmed, to: lsn.bytes) }
 
@@ -73,8 +73,10 @@ struct SlotState {
 }
 
 /// The directories of a data directory in which slots lie.
-struct SlotFiles {
+package struct SlotFiles {
     let instance: PostgresInstance
+
+    package init(instance: PostgresInstance) { self.instance = instance }
 
     /// Far above what a slot takes.
     private static let mostBytes = 4096
@@ -83,10 +85,10 @@ struct SlotFiles {
     private var snapshots: String { instance.data("pg_logical/snapshots") }
     /// This directory holds the slot copies that the next start loads.
     var fetched: String { instance.data(Self.fetchedName) }
-    static let fetchedName = "matriarch_slots"
+    package static let fetchedName = "matriarch_slots"
 
     /// What Postgres will find when it starts.
-    func present() throws -> [SlotState] {
+    package func present() throws -> [SlotState] {
         try Files.list(directory).filter { !$0.hasSuffix(".tmp") }.compactMap { name in
             let path = "\(directory)/\(name)/state"
             guard Files.exists(path) else { return nil }
@@ -105,7 +107,7 @@ struct SlotFiles {
         restart.description.split(separator: "/").joined(separator: "-") + ".snap"
     }
 
-    func discardFetched() throws { try Files.removeTree(fetched) }
+    package func discardFetched() throws { try Files.removeTree(fetched) }
 
     func lay(_ slot: SlotState, snapshot: [UInt8]?) throws {
         try Files.makeDirectory(fetched)
@@ -147,19 +149,19 @@ struct SlotFiles {
 ///
 /// It is kept where Postgres reads it as settings, so that what copies ask of a standby is in force exactly
 /// while there are any: without its feedback the primary would clean away what they need.
-struct SlotRecord {
-    static let fileName = "matriarch_slots.conf"
+package struct SlotRecord {
+    package static let fileName = "matriarch_slots.conf"
     /// The era of slots that this very Postgres had as primary.
     static let formerPrimary = "former-primary"
     /// The era of slots that Postgres's slot synchronization created.
     static let synced = "synced"
 
     let instance: PostgresInstance
-    private(set) var copies: [String: SlotCopy] = [:]
+    package private(set) var copies: [String: SlotCopy] = [:]
 
     private var path: String { instance.data(Self.fileName) }
 
-    static func read(_ instance: PostgresInstance) throws -> SlotRecord {
+    package static func read(_ instance: PostgresInstance) throws -> SlotRecord {
         var record = SlotRecord(instance: instance)
         guard Files.exists(record.path) else { return record }
         for line in try Files.readText(record.path).split(separator: "\n") {
@@ -177,7 +179,7 @@ struct SlotRecord {
     var unproven: [String] { copies.filter { $0.value.provenIn == nil }.keys.sorted() }
 
     /// The file is written even when it is empty, because Postgres would log its absence at each reload.
-    func write() throws {
+    package func write() throws {
         var text = "# Written by matriarchd; changes are lost. Copies of the primary's logical slots:\n"
         for (name, copy) in copies.sorted(by: { $0.key < $1.key }) {
             text += "# slot \(name)" + (copy.provenIn.map { " \($0)" } ?? "") + "\n"

@@ -25,7 +25,7 @@ struct StartPrimary {
         try Launcher(context: context).prepareStart(configuration)
         for name in ["standby.signal", "recovery.signal"] { try Files.removeDurably(instance.data(name)) }
         // Clones may be taken from now on, and they must not get these.
-        for path in AdoptedAccess.files(in: instance.dataDirectory) where Files.exists(path) {
+        for path in PostgresInstance.adoptedAccessFiles(in: instance.dataDirectory) where Files.exists(path) {
             try Files.removeDurably(path)
         }
         try Files.removeDurably(instance.adoptedMarker)

@@ -1,0 +1,107 @@
+internal import Platform
+public import Postgres
+public import Supervision
+
+/// How far a backup has got, as the primary tells whoever waits for it.
+public struct BackupProgress: Hashable, Codable, Sendable {
+    public enum Stage: String, Hashable, Codable, Sendable {
+        /// No member is the open primary.
+        case withoutPrimary = "without_primary"
+        /// Another backup is running.
+        case queued = "queued"
+        case starting = "starting"
+        case copying = "copying"
+        /// The files are copied, and the backup's WAL is being archived.
+        case finishing = "finishing"
+        case done = "done"
+        case failed = "failed"
+    }
+
+    public var stage: Stage
+    /// The member that takes the backup.
+    public var member: String?
+    /// Of the bytes that have to be copied.
+    public var percent = 0
+    public var label: String?
+    /// What the catalog says of the finished backup.
+    public var backup: BackupCatalog.Backup?
+    public var failure: String?
+
+    public init(_ stage: Stage) { self.stage = stage }
+
+    /// Takes a line that pgBackRest logs at the level `detail`.
+    mutating func take(_ line: String) {
+        let text = line.drop { $0 != ":" }.dropFirst(2)
+        if text.hasPrefix("backup start archive") {
+            stage = .copying
+        } else if text.hasPrefix("new backup label = ") {
+            label = text.split(separator: " ").last.map(String.init)
+        } else if text.hasPrefix("execute "), text.contains("stop") {
+            (stage, percent) = (.finishing, 100)
+        } else if stage == .copying, let sign = text.lastIndex(of: "%") {
+            let number = text[..<sign].reversed().prefix { $0 != " " }.reversed()
+            if let whole = Int(String(number.prefix { $0 != "." })) {
+                percent = min(max(percent, whole), 100)
+            }
+        }
+    }
+}
+
+/// One backup of the local primary, followed by pgBackRest's `expire`. It blocks.
+public struct BackupRun: Sendable {
+    let policy: BackupPolicy
+    let instance: PostgresInstance
+
+    /// The agent needs a moment to bring a new policy into force.
+    private static let settlingTime = Duration.seconds(30)
+
+    public init(_ policy: BackupPolicy, _ instance: PostgresInstance) {
+        (self.policy, self.instance) = (policy, instance)
+    }
+
+    /// - Returns: the label of the backup. It is a full one if there was none to build on.
+    public func take(
+        _ kind: BackupCatalog.Kind, isWanted: () -> Bool, onProgress: @escaping (BackupProgress) -> Void
+    ) throws(BackupError) -> String {
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza)
+        try awaitArchiving(by: tool, isWanted: isWanted)
+        var progress = BackupProgress(.starting)
+        // The standard output has a line for each file, so errors are taken from the other one.
+        let arguments = ["--type=\(kind.rawValue)", "--log-level-console=detail", "--log-level-stderr=error"]
+        try tool.run(arguments + ["backup"], within: nil, isWanted: isWanted) { line in
+            let before = progress
+            progress.take(line)
+            if progress != before { onProgress(progress) }
+        }
+        guard let label = progress.label else { throw BackupError("pgBackRest did not name its backup") }
+        return label
+    }
+
+    private func awaitArchiving(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
+        let deadline = Deadline.after(Self.settlingTime)
+        while true {
+            let (mode, command) = try archiveSettings()
+            guard mode != "off" else {
+                throw BackupError(
+                    "Postgres must be restarted before it archives WAL: run `matriarch restart --rolling`")
+            }
+            if command == tool.archiveCommand, try tool.isWritten(policy) { return }
+            guard isWanted(), !Deadline.isPast(deadline) else {
+                throw BackupError(
+                    "Postgres does not archive WAL to \(policy.repository.location): see whether "
+                        + "ALTER SYSTEM has set archive_command, and `matriarch events`")
+            }
+            Deadline.pause(.milliseconds(200))
+        }
+    }
+
+    private func archiveSettings() throws(BackupError) -> (mode: String?, command: String?) {
+        let deadline = Deadline.after(.seconds(10))
+        do {
+            let row = try instance.openSession(until: deadline).query(
+                "select current_setting('archive_mode'), current_setting('archive_command')", until: deadline
+            ).first
+            return (row?[0], row?[1])
+        } catch { throw BackupError("Postgres can't be asked whether it archives WAL: \(error)") }
+    }
+}

@@ -1,0 +1,70 @@
+internal import Postgres
+internal import Supervision
+
+/// The names in a WAL archive, kept as runs so that a million segments take next to no memory.
+struct CatalogListing {
+    /// Segments whose names differ only in their last eight digits, and follow each other.
+    private struct Run {
+        let timeline: Timeline
+        let high: UInt64
+        var low: Range<UInt64>
+    }
+
+    private var runs: [Run] = []
+    private(set) var histories: Set<Timeline> = []
+
+    /// The timelines that have a segment.
+    var timelines: Set<Timeline> { Set(runs.map(\.timeline)) }
+
+    /// Takes a line of `repo-ls --recurse`: `0000000100000000/000000010000000000000002-CHECKSUM.zst`, or
+    /// `00000002.history`. Directories, partial segments, backup labels and half-written files don't count.
+    mutating func add(_ line: String) {
+        let bytes = Array(line.utf8)
+        guard bytes.count >= 82 else {
+            if let timeline = WALNames.timeline(ofHistory: line) { histories.insert(timeline) }
+            return
+        }
+        guard bytes[16] == UInt8(ascii: "/"), bytes[41] == UInt8(ascii: "-"), !line.hasSuffix(".tmp"),
+            let timeline = Self.number(bytes, at: 17), let high = Self.number(bytes, at: 25),
+            let low = Self.number(bytes, at: 33)
+        else { return }
+        if let last = runs.last, last.timeline == timeline, last.high == high, last.low.upperBound == low {
+            runs[runs.count - 1].low = last.low.lowerBound..<low + 1
+        } else {
+            runs.append(Run(timeline: Timeline(timeline), high: high, low: low..<low + 1))
+        }
+    }
+
+    private static func number(_ bytes: [UInt8], at offset: Int) -> UInt64? {
+        var (value, index) = (UInt64(0), offset)
+        while index < offset + 8 {
+            let byte = bytes[index]
+            guard (byte >= 48 && byte <= 57) || (byte >= 65 && byte <= 70) else { return nil }
+            value = value << 4 | UInt64(byte <= 57 ? byte - 48 : byte - 55)
+            index += 1
+        }
+        return value
+    }
+
+    /// The segment numbers of each timeline, in order. Ranges may touch or overlap.
+    func segments(ofBytes segmentBytes: UInt64) -> [Timeline: [Range<UInt64>]] {
+        let perHigh = (1 << 32) / segmentBytes
+        return Dictionary(grouping: runs, by: \.timeline).mapValues { runs in
+            runs.map { $0.high * perHigh + $0.low.lowerBound..<$0.high * perHigh + $0.low.upperBound }
+                .sorted { $0.lowerBound < $1.lowerBound }
+        }
+    }
+
+    /// The values of `wal_segment_size` that agree with the names, which pgBackRest does not record. One is
+    /// left unless every backup began in the first segment of 4 GB of WAL.
+    func possibleSegmentBytes(_ samples: [(segment: String, lsn: LSN)]) -> [UInt64] {
+        let sizes = (20...30).map { UInt64(1) << $0 }.filter { size in
+            samples.allSatisfy { UInt64($0.segment.suffix(8), radix: 16) == $0.lsn.bytes % (1 << 32) / size }
+        }
+        guard sizes.count > 1 else { return sizes }
+        let lows = runs.map(\.low.upperBound).max() ?? 0
+        let fitting = sizes.filter { lows <= (1 << 32) / $0 }
+        // WAL that went on into the next 4 GB has used the highest number that there is.
+        return Set(runs.map(\.high)).count > 1 ? fitting.suffix(1) : fitting
+    }
+}

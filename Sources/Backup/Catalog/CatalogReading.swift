@@ -1,0 +1,226 @@
+internal import FoundationEssentials
+internal import Platform
+public import Postgres
+public import Supervision
+
+extension BackupCatalog {
+    /// What a running cluster knows, and the repository can't.
+    public struct Cluster: Sendable {
+        let systemIdentifier: UInt64?
+        let timeline: Timeline
+        /// As far back as the document remembers.
+        let branches: [TimelineHistory.Branch]
+        let archived: Position?
+        /// The system identifiers that the cluster has had.
+        var systems: [UInt64] = []
+        /// The timelines that the document remembers, and the highest number that it has reserved.
+        var reserved: (known: Set<Timeline>, highest: Timeline)?
+
+        /// Returns nil before the cluster has a primary.
+        ///
+        /// - Parameter archived: `StatusReport.archive?.upTo`, taken before the repository is read.
+        public init?(_ document: ClusterDocument, archived: Position?) {
+            let lineages = document.activeLineages
+            guard let newest = lineages.first else { return nil }
+            (systemIdentifier, timeline, self.archived) = (
+                document.systemIdentifier, newest.timeline, archived
+            )
+            branches = lineages.reversed().compactMap { lineage in
+                guard let parent = lineage.parent, let left = lineage.switchLSN else { return nil }
+                return .init(timeline: parent, left: left)
+            }
+            systems = document.upgrade?.systems ?? []
+            reserved = (Set(document.lineages.map(\.timeline)), document.maximumTimeline)
+        }
+
+        /// Those of an archive's timelines that no member has begun. A history file with a reserved number
+        /// may be a placeholder.
+        func foreign(segments: Set<Timeline>, histories: Set<Timeline>) -> Set<Timeline> {
+            guard let (known, highest) = reserved, let oldest = known.min() else { return [] }
+            return segments.filter { $0 > oldest && !known.contains($0) }
+                .union(histories.filter { $0 > highest })
+        }
+    }
+
+    /// Reads a repository. It blocks.
+    ///
+    /// - Parameters:
+    ///   - cluster: nil to follow the newest timeline that has a history file in the archive.
+    ///   - withFormer: also reads what is there from before a major upgrade or its rollback.
+    public static func read(
+        _ tool: PgBackRest, cluster: Cluster?, withFormer: Bool, isWanted: @escaping () -> Bool = { true }
+    ) throws(BackupError) -> BackupCatalog {
+        try CatalogReading(tool: tool, isWanted: isWanted).catalog(for: cluster, withFormer: withFormer)
+    }
+
+    /// The timelines that have a history file in this directory of the archive. It takes one request.
+    public static func timelines(in archive: String, _ tool: PgBackRest, isWanted: () -> Bool)
+        throws(BackupError) -> [Timeline]
+    {
+        let words = [PgBackRest.impatience, "repo-ls", "--filter=history$", archive]
+        return try tool.run(words, within: PgBackRest.briefLimit, isWanted: isWanted).split(separator: "\n")
+            .compactMap { WALNames.timeline(ofHistory: String($0)) }
+    }
+
+    /// Reads the policy's repository with a settings file of its own, so that it works on any member.
+    ///
+    /// - Parameter scratchName: a directory in the runtime directory that nobody else uses meanwhile.
+    public static func read(
+        _ policy: BackupPolicy, _ instance: PostgresInstance, cluster: Cluster?, scratchName: String,
+        withFormer: Bool = false, isWanted: @escaping () -> Bool = { true }
+    ) throws(BackupError) -> BackupCatalog {
+        let directory = instance.runtimeDirectory + "/" + scratchName
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza, directory: directory)
+        defer {
+            do { try tool.forget() } catch {
+                Log.warning("a settings file of pgBackRest can't be removed", [("error", "\(error)")])
+            }
+        }
+        do { try tool.write(policy) } catch {
+            throw BackupError("pgBackRest's settings file can't be written: \(error)")
+        }
+        return try read(tool, cluster: cluster, withFormer: withFormer, isWanted: isWanted)
+    }
+}
+
+/// Asks pgBackRest for all that a `CatalogSurvey` needs.
+private struct CatalogReading {
+    let tool: PgBackRest
+    let isWanted: () -> Bool
+
+    private static let commandTime = Duration.seconds(120)
+    /// S3 takes a request for every 4 GB of WAL.
+    private static let listingTime = Duration.seconds(1800)
+
+    func catalog(for cluster: BackupCatalog.Cluster?, withFormer: Bool) throws(BackupError) -> BackupCatalog {
+        // Backups first: the WAL of each one that is listed has been archived by then.
+        let infos = try CatalogInfo.all(parsing: try run("info", "--output=json"))
+        let newest = infos[infos.count - 1]
+        let own = cluster?.systemIdentifier ?? newest.systemIdentifier
+        guard ((cluster?.systems ?? []) + [own]).contains(newest.systemIdentifier) else {
+            throw BackupError(
+                "the backup repository belongs to another cluster: its system identifier is "
+                    + "\(newest.systemIdentifier), and this cluster's is \(own)")
+        }
+        let names = try run("repo-ls", "backup/\(tool.stanza)").split(separator: "\n").map(String.init)
+        var catalog = BackupCatalog()
+        for info in infos where withFormer || info.systemIdentifier == own {
+            let isOwn = info.systemIdentifier == own
+            var one = try self.catalog(of: info, for: isOwn ? cluster : nil, among: names)
+            if withFormer, infos.count > 1 { one.periods = try periods(of: info) }
+            guard isOwn else {
+                catalog.former.append(one)
+                continue
+            }
+            (one.former, one.beginsAnew) = (catalog.former, !info.hasRecentBackup)
+            one.unfinished = info.unfinished(among: names)
+            catalog = one
+        }
+        if newest.systemIdentifier == own { catalog.archive = path(of: newest.archive) }
+        return catalog
+    }
+
+    private func path(of archive: CatalogInfo.Archive) -> String { "archive/\(tool.stanza)/\(archive.name)" }
+
+    private func periods(of info: CatalogInfo) throws(BackupError) -> [BackupCatalog.Period] {
+        var periods: [BackupCatalog.Period] = []
+        for archive in info.archives {
+            guard let last = archive.lastSegment, let end = try time(ofSegment: last, in: path(of: archive))
+            else { continue }
+            periods.append(.init(number: archive.number, end: end))
+        }
+        return periods
+    }
+
+    /// pgBackRest fetches WAL from all directories of a system identifier, so they count as one archive.
+    private func catalog(of info: CatalogInfo, for cluster: BackupCatalog.Cluster?, among names: [String])
+        throws(BackupError) -> BackupCatalog
+    {
+        var (listing, places) = (CatalogListing(), [String: String]())
+        for archive in info.archives {
+            let (newest, path) = (archive.lastSegment ?? "", path(of: archive))
+            try tool.run(["repo-ls", "--recurse", path], within: Self.listingTime, isWanted: isWanted) {
+                line in
+                // A listing may miss one segment that arrives meanwhile, and have the next.
+                let isLater = line.hasPrefix(newest.prefix(8)) && line.dropFirst(17).prefix(24) > newest[...]
+                if !isLater || !line.contains("/") { listing.add(line) }
+                if !line.contains("/") { places[line] = "\(path)/\(line)" }
+            }
+        }
+        var (note, noteFailure): (RepositoryNote?, String?)
+        if let place = places[RepositoryNote.name] {
+            do { note = try RepositoryNote(try run("repo-get", place)) } catch { noteFailure = "\(error)" }
+        }
+        let foreign = Set(note?.foreignTimelines ?? []).union(
+            cluster?.foreign(segments: listing.timelines, histories: listing.histories) ?? [])
+        let (timeline, history, histories) = try history(
+            of: cluster, info, listing.histories.subtracting(foreign), at: places)
+        let segmentBytes = segmentBytes(among: listing.possibleSegmentBytes(info.samples), info)
+        let survey = CatalogSurvey(
+            history: history, timeline: timeline, segmentBytes: segmentBytes,
+            segments: listing.segments(ofBytes: segmentBytes), histories: histories,
+            archived: cluster?.archived)
+        var catalog = try survey.catalog(of: info.backups(among: names)) { name throws(BackupError) in
+            for archive in info.archives {
+                if let time = try time(ofSegment: name, in: path(of: archive)) { return time }
+            }
+            return nil
+        }
+        (catalog.systemIdentifier, catalog.version) = (info.systemIdentifier, info.version)
+        (catalog.note, catalog.noteFailure, catalog.foreignTimelines) = (note, noteFailure, foreign.sorted())
+        return catalog
+    }
+
+    private func run(_ arguments: String...) throws(BackupError) -> String {
+        try tool.run(arguments, within: Self.commandTime, isWanted: isWanted)
+    }
+
+    /// - Returns: the last timeline, its history, and `listed` without placeholders where they matter.
+    private func history(
+        of cluster: BackupCatalog.Cluster?, _ info: CatalogInfo, _ listed: Set<Timeline>,
+        at places: [String: String]
+    ) throws(BackupError) -> (Timeline, TimelineHistory, Set<Timeline>) {
+        func archived(_ timeline: Timeline) throws(BackupError) -> TimelineHistory {
+            guard let place = places[WALNames.history(timeline)] else { return TimelineHistory(parsing: "") }
+            return TimelineHistory(parsing: try run("repo-get", place))
+        }
+        var real = listed
+        guard let cluster else {
+            // A timeline that is older than the repository has no history file in it.
+            let least = info.backups.map(\.timeline).max() ?? 1
+            for timeline in listed.sorted(by: >) where timeline >= least {
+                let history = try archived(timeline)
+                if history.start != nil { return (timeline, history, real) }
+                real.remove(timeline)
+            }
+            return (least, TimelineHistory(parsing: ""), real)
+        }
+        if try archived(cluster.timeline).start == nil { real.remove(cluster.timeline) }
+        let oldest = cluster.branches.first?.timeline ?? cluster.timeline
+        var history = TimelineHistory(parsing: "")
+        if info.backups.contains(where: { $0.timeline < oldest }) {
+            let own = WALDirectory(tool.instance.dataDirectory).history(oldest)
+            history = if let own, own.start != nil { own } else { try archived(oldest) }
+        }
+        history.branches += cluster.branches
+        return (cluster.timeline, history, real)
+    }
+
+    private func segmentBytes(among sizes: [UInt64], _ info: CatalogInfo) -> UInt64 {
+        if sizes.count == 1 { return sizes[0] }
+        // A witness or an empty node has no control file.
+        if let own = try? ControlData.read(tool.instance), own.systemIdentifier == info.systemIdentifier {
+            return own.segmentBytes
+        }
+        return sizes.contains(16 << 20) ? 16 << 20 : sizes.last ?? 16 << 20
+    }
+
+    private func time(ofSegment name: String, in archive: String) throws(BackupError) -> Int64? {
+        struct Entry: Decodable { let time: Int64? }
+        let json = try run("repo-ls", "--output=json", "--filter=^\(name)-", "\(archive)/\(name.prefix(16))")
+        do {
+            return try JSONDecoder().decode([String: Entry].self, from: Data(json.utf8)).values
+                .compactMap(\.time).min()
+        } catch { throw BackupError("the output of pgbackrest repo-ls can't be read: \(error)") }
+    }
+}

@@ -1,0 +1,66 @@
+internal import Platform
+internal import Postgres
+public import Supervision
+
+/// The answer to `matriarch backup list`. Times are seconds since 1970.
+public struct CatalogReport: Hashable, Codable, Sendable {
+    public struct Next: Hashable, Codable, Sendable {
+        public var type: BackupCatalog.Kind
+        public var time: Int64
+    }
+
+    public var repository: String
+    public var backups: [BackupCatalog.Backup]
+    public var spans: [BackupCatalog.Span]
+    public var gaps: [BackupCatalog.Gap]
+    /// Why no restore reaches the present.
+    public var gap: String?
+    public var unfinished: BackupCatalog.Kind?
+    public var next: Next?
+    public var verified: BackupVerification?
+    /// Why the last backup failed.
+    public var failure: String?
+    public var archiveFailure: String?
+    public var overdue: String?
+    /// Nil from an agent of release 0.3.
+    public var foreignTimelines: [Timeline]?
+    /// The version that writes into the repository now, if it is known there.
+    public var major: Int?
+
+    private enum CodingKeys: String, CodingKey {
+        case repository, backups, spans, gaps, gap, unfinished, next, verified, failure, overdue, major
+        case archiveFailure = "archive_failure"
+        case foreignTimelines = "foreign_timelines"
+    }
+
+    public init(_ catalog: BackupCatalog, _ status: BackupStatus, archive: ArchiveNews?, at now: Int64) {
+        (repository, verified, failure) = (status.repository, status.verification, status.record?.failure)
+        (backups, spans, gaps) = (
+            catalog.versions.flatMap(\.backups).sorted { $0.ended < $1.ended },
+            catalog.versions.flatMap(\.spans).sorted { $0.from.time < $1.from.time }, catalog.gaps
+        )
+        (foreignTimelines, major) = (catalog.foreignTimelines, Int(catalog.version))
+        (gap, unfinished, archiveFailure) = (catalog.trouble, catalog.unfinished, archive?.failure)
+        next = status.schedule.next(after: catalog, at: now).map { Next(type: $0.kind, time: $0.time) }
+        if gap != nil, let time = next?.time, time > now { next = Next(type: .differential, time: now) }
+        overdue = status.schedule.overdue(catalog.record, at: now)
+    }
+
+    /// Writes every key, with null for what is not there.
+    public func encode(to encoder: any Encoder) throws {
+        var keys = encoder.container(keyedBy: CodingKeys.self)
+        try keys.encode(repository, forKey: .repository)
+        try keys.encode(backups, forKey: .backups)
+        try keys.encode(spans, forKey: .spans)
+        try keys.encode(gaps, forKey: .gaps)
+        try keys.encode(gap, forKey: .gap)
+        try keys.encode(unfinished, forKey: .unfinished)
+        try keys.encode(next, forKey: .next)
+        try keys.encode(verified, forKey: .verified)
+        try keys.encode(failure, forKey: .failure)
+        try keys.encode(archiveFailure, forKey: .archiveFailure)
+        try keys.encode(overdue, forKey: .overdue)
+        try keys.encode(major, forKey: .major)
+        try keys.encode(foreignTimelines, forKey: .foreignTimelines)
+    }
+}

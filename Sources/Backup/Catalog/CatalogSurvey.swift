@@ -1,0 +1,129 @@
+internal import Postgres
+internal import Supervision
+
+/// Holds backups and archived segments against a timeline history. It reads nothing.
+struct CatalogSurvey {
+    /// Segments that a restore passes without a break.
+    private struct Stretch {
+        var numbers: Range<UInt64>
+        /// The history file that is missing between the stretch before and this one.
+        var lackedHistory: Timeline?
+    }
+
+    let history: TimelineHistory
+    /// The timeline whose history that is.
+    let timeline: Timeline
+    let segmentBytes: UInt64
+    let segments: [Timeline: [Range<UInt64>]]
+    /// The timelines whose real history file is in the archive.
+    let histories: Set<Timeline>
+    /// How far the primary says that the archive is complete; nil when no primary says.
+    var archived: Position?
+
+    /// - Parameter archivedAt: when the segment with this name was archived.
+    func catalog(
+        of backups: [BackupCatalog.Backup], archivedAt: (String) throws(BackupError) -> Int64?
+    ) throws(BackupError) -> BackupCatalog {
+        let stretches = stretches()
+        var catalog = BackupCatalog()
+        (catalog.timeline, catalog.segmentBytes) = (timeline, segmentBytes)
+        catalog.backups = backups.map { backup in
+            var backup = backup
+            backup.isOnHistory =
+                backup.timeline == timeline || history.left(backup.timeline).map { backup.stop <= $0 } == true
+            backup.isRestorable = backup.isOnHistory && stretches.contains { holds($0, backup) }
+            return backup
+        }
+        for stretch in stretches {
+            let inside = catalog.backups.filter { $0.isRestorable && holds(stretch, $0) }
+            guard let first = inside.first, let newest = inside.last else { continue }
+            let last = stretch.numbers.upperBound - 1
+            let end = max(try archivedAt(name(last)) ?? 0, newest.ended + 1)
+            let own = owner(last)
+            catalog.spans.append(
+                .init(
+                    from: .init(time: first.ended + 1, lsn: first.stop),
+                    to: .init(time: end, lsn: start(of: last + 1)),
+                    timeline: own == first.timeline ? own : target(passing: own) ?? own, major: first.major))
+        }
+        catalog.gaps = gaps(between: stretches, catalog.backups.filter(\.isOnHistory))
+        return catalog
+    }
+
+    private func owner(_ number: UInt64) -> Timeline {
+        history.timeline(of: number, segmentBytes: segmentBytes, newest: timeline)
+    }
+
+    private func start(of number: UInt64) -> LSN { LSN(number &* segmentBytes) }
+
+    private func name(_ number: UInt64) -> String {
+        WALNames.segment(start(of: number), timeline: owner(number), segmentBytes: segmentBytes)
+    }
+
+    private func numbers(of backup: BackupCatalog.Backup) -> Range<UInt64> {
+        backup.start.bytes / segmentBytes..<(backup.stop.bytes - 1) / segmentBytes + 1
+    }
+
+    private func holds(_ stretch: Stretch, _ backup: BackupCatalog.Backup) -> Bool {
+        numbers(of: backup).clamped(to: stretch.numbers) == numbers(of: backup)
+    }
+
+    /// The first timeline from `passed` on with a history file, which leads through all earlier ones.
+    private func target(passing passed: Timeline) -> Timeline? {
+        (history.branches.map(\.timeline) + [timeline]).first { $0 >= passed && histories.contains($0) }
+    }
+
+    private func stretches() -> [Stretch] {
+        var (stretches, from) = ([Stretch](), UInt64(0))
+        let ends = history.branches.map { ($0.timeline, $0.left.bytes / segmentBytes) } + [(timeline, .max)]
+        for (timeline, end) in ends where from < end {
+            for run in (segments[timeline] ?? []).map({ $0.clamped(to: from..<end) }) where !run.isEmpty {
+                let isCutOff = from > 0 && run.lowerBound == from && target(passing: timeline) == nil
+                if let last = stretches.last?.numbers, last.upperBound >= run.lowerBound,
+                    !isCutOff || last.upperBound > from
+                {
+                    stretches[stretches.count - 1].numbers =
+                        last.lowerBound..<max(last.upperBound, run.upperBound)
+                } else {
+                    stretches.append(Stretch(numbers: run, lackedHistory: isCutOff ? timeline : nil))
+                }
+            }
+            from = end
+        }
+        return stretches
+    }
+
+    /// The number of the first segment that the primary does not vouch for. WAL past a fork does not count.
+    private var vouched: UInt64? {
+        guard let archived else { return nil }
+        let end = archived.timeline == timeline ? archived.lsn : history.left(archived.timeline)
+        return end.map { min($0, archived.lsn).bytes / segmentBytes }
+    }
+
+    private func gaps(between stretches: [Stretch], _ backups: [BackupCatalog.Backup]) -> [BackupCatalog.Gap]
+    {
+        guard var next = backups.map({ numbers(of: $0).lowerBound }).min() else { return [] }
+        let (oldest, fork) = (next, (history.start?.bytes ?? 0) / segmentBytes)
+        let end = max(vouched ?? 0, backups.map { numbers(of: $0).upperBound }.max() ?? 0)
+        var gaps: [BackupCatalog.Gap] = []
+        func note(_ missing: Range<UInt64>) {
+            // A new primary is still archiving what the former one had not.
+            if let vouched, vouched <= missing.lowerBound, missing.upperBound <= fork { return }
+            gaps.append(
+                .init(
+                    from: start(of: missing.lowerBound), to: start(of: missing.upperBound),
+                    firstFile: name(missing.lowerBound), lastFile: name(missing.upperBound - 1)))
+        }
+        for stretch in stretches where stretch.numbers.upperBound > next {
+            let first = stretch.numbers.lowerBound
+            if first > next { note(next..<first) }
+            if let lacked = stretch.lackedHistory, first > oldest {
+                let (file, place) = (WALNames.history(lacked), start(of: first))
+                gaps.append(.init(from: place, to: place, firstFile: file, lastFile: file))
+            }
+            next = stretch.numbers.upperBound
+        }
+        if next < end { note(next..<end) }
+        return gaps
+    }
+}

@@ -1,0 +1,60 @@
+internal import Glibc
+internal import Platform
+internal import Postgres
+internal import Supervision
+
+/// A backup repository that is a directory, as this member sees it.
+struct RepositoryDirectory {
+    private let path: String
+
+    init?(_ repository: BackupRepository) {
+        if repository.isS3 { return nil }
+        path = repository.location
+    }
+
+    private func isBelow(_ directory: String) -> Bool {
+        path.split(separator: "/").starts(with: directory.split(separator: "/"))
+    }
+
+    /// Refuses the places where backups would be lost, or that the units of systemd hide or protect.
+    func checkPlace(on instance: PostgresInstance) throws(BackupError) {
+        let own = [instance.dataDirectory, instance.runtimeDirectory, instance.walDirectory]
+        if let directory = own.compactMap(\.self).first(where: isBelow) {
+            throw BackupError("it lies in \(directory), which the agent may empty: choose another place")
+        }
+        guard ChildProcess.ownEnvironment["MATRIARCH_UNITS"] == "separate" else { return }
+        let advice = "choose a place such as /mnt/backups"
+        if let directory = ["/tmp", "/var/tmp"].first(where: isBelow) {
+            throw BackupError("matriarchd.service has a \(directory) of its own (PrivateTmp): \(advice)")
+        }
+        if let directory = ["/usr", "/etc", "/boot"].first(where: isBelow), access(path, W_OK) != 0 {
+            throw BackupError("the units may not write in \(directory) (ProtectSystem): \(advice)")
+        }
+    }
+
+    /// The directory and its parents, outermost first.
+    private var chain: [String] {
+        let parts = path.split(separator: "/")
+        return parts.indices.map { "/" + parts[...$0].joined(separator: "/") }
+    }
+
+    /// What a trial would add: the directory, its parents, and pgBackRest's two directories in it.
+    func absentParts() -> [String] {
+        (chain + [path + "/archive", path + "/backup"]).filter { !Files.exists($0) }
+    }
+
+    func make() throws(BackupError) {
+        if Files.exists(path), !Files.isDirectory(path) { throw BackupError("it is not a directory") }
+        do {
+            for part in chain where !Files.exists(part) { try Files.makeDirectory(part, mode: 0o750) }
+        } catch {
+            let quoted = path.shellQuoted
+            throw BackupError(
+                "the agent's user can't create the directory (\(error.reason)); run there as root: "
+                    + "install -d -m 750 -o \(geteuid()) -g \(getegid()) \(quoted)")
+        }
+    }
+
+    /// - Parameter directories: parents first. One that has got content meanwhile stays.
+    static func removeIfEmpty(_ directories: [String]) { for path in directories.reversed() { rmdir(path) } }
+}

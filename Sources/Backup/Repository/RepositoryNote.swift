@@ -1,0 +1,42 @@
+internal import FoundationEssentials
+internal import Platform
+public import Postgres
+public import Supervision
+
+/// What a restore without the cluster must know, and neither a backup nor the WAL says. The primary keeps it
+/// in a file of the archive, which pgBackRest encrypts like the rest.
+public struct RepositoryNote: Hashable, Codable, Sendable {
+    static let name = "matriarch.json"
+
+    /// Nil for a cluster without access rules.
+    public var access: AccessPolicy?
+    /// No restore follows these.
+    public var foreignTimelines: [Timeline]
+
+    private enum CodingKeys: String, CodingKey {
+        case access
+        case foreignTimelines = "foreign_timelines"
+    }
+
+    /// - Parameter document: a committed one, since a deposed primary would take its successor for foreign.
+    public init(_ document: ClusterDocument, after former: RepositoryNote?) {
+        let known = (former?.foreignTimelines ?? []) + (document.backupRecord?.foreignTimelines ?? [])
+        (access, foreignTimelines) = (document.wantedAccess, Set(known).sorted())
+    }
+
+    init(_ json: String) throws(BackupError) {
+        do { self = try JSONDecoder().decode(Self.self, from: Data(json.utf8)) } catch {
+            throw BackupError("\(Self.name) in the repository's archive is damaged (\(error))")
+        }
+    }
+
+    /// Blocks.
+    public func push(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
+        let file = "\(tool.directory)/\(Self.name)"
+        do { try Files.replaceDurably(file, Array(try JSONEncoder().encode(self))) } catch {
+            throw BackupError("\(file) can't be written: \(error)")
+        }
+        let words = [PgBackRest.impatience, "archive-push", file]
+        try tool.run(words, within: PgBackRest.briefLimit, isWanted: isWanted)
+    }
+}

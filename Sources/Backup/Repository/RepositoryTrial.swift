@@ -1,0 +1,204 @@
+internal import Platform
+public import Postgres
+public import Supervision
+
+/// One step by which a member tests a backup repository for `matriarch backup configure`.
+///
+/// The members write into a stanza that exists only for the trial. That proves that they see one and the same
+/// repository, takes no command that pgBackRest reserves for itself, and leaves the cluster's stanza alone.
+public struct RepositoryTrial: Hashable, Codable, Sendable {
+    public enum Step: String, Codable, Sendable {
+        /// All members: pgBackRest and Postgres are fit for it. Nothing is written.
+        case look = "look"
+        /// The primary: the repository is this cluster's or empty, and gets the trial's stanza.
+        case open = "open"
+        /// All members: write into that stanza.
+        case join = "join"
+        /// The primary: leave the repository as it was found.
+        case undo = "undo"
+        /// The primary: replace the trial's stanza with the cluster's.
+        case keep = "keep"
+        /// The primary, once the policy is committed: see a WAL segment arrive.
+        case confirm = "confirm"
+
+        /// The step's own waits end sooner, unless a disk hangs.
+        public var limit: Duration { .seconds(self == .look ? 20 : 100) }
+    }
+
+    public struct Outcome: Hashable, Codable, Sendable {
+        public var failure: String?
+        /// The setting by which the operator's own archiver runs.
+        public var ownArchiver: String?
+        /// `archive_mode` is off in the running Postgres.
+        public var needsRestart = false
+        /// See `RepositoryTrial.absent`.
+        public var absent: [String] = []
+
+        public init(failure: String? = nil) { self.failure = failure }
+    }
+
+    public var step = Step.look
+    public let policy: BackupPolicy
+    private let stanza: String
+    /// The directories that did not exist before `open`, parents first.
+    public var absent: [String] = []
+
+    public init(_ policy: BackupPolicy) {
+        self.policy = policy
+        stanza = PgBackRest.trialStanzaPrefix + SecureRandom.key().prefix(12)
+    }
+
+    private var repository: BackupRepository { policy.repository }
+
+    /// This call waits, and must not run on the control thread.
+    public func run(on instance: PostgresInstance) -> Outcome {
+        var outcome = Outcome()
+        let bench = PgBackRest(instance, stanza: stanza, directory: "\(instance.runtimeDirectory)/\(stanza)")
+        do {
+            defer { Self.tidy("remove the settings file of a trial", bench.forget) }
+            try bench.write(policy)
+            switch step {
+            case .look: outcome = try look(bench)
+            case .open:
+                outcome.absent = RepositoryDirectory(repository)?.absentParts() ?? []
+                do { try open(bench) } catch {
+                    RepositoryDirectory.removeIfEmpty(outcome.absent)
+                    throw error
+                }
+            case .join: try join(bench)
+            case .undo:
+                try delete(stanza, bench)
+                RepositoryDirectory.removeIfEmpty(absent)
+            case .keep:
+                // With those that an agent left when it died.
+                for name in try bench.allStanzas() where name.hasPrefix(PgBackRest.trialStanzaPrefix) {
+                    try delete(name, bench)
+                }
+                try create(repository.stanza, bench)
+            case .confirm: try confirm(instance)
+            }
+        } catch let error as BackupError {
+            outcome.failure = error.explained(for: repository).description
+        } catch { outcome.failure = "\(error)" }
+        return outcome
+    }
+
+    private static func tidy(_ what: String, _ work: () throws -> Void) {
+        do { try work() } catch { Log.warning("the agent can't \(what)", [("error", "\(error)")]) }
+    }
+
+    // MARK: steps
+
+    private func look(_ bench: PgBackRest) throws -> Outcome {
+        let instance = bench.instance
+        try bench.checkVersion()
+        try RepositoryDirectory(repository)?.checkPlace(on: instance)
+        let deadline = Deadline.after(.seconds(10))
+        let archiver = try RunningArchiver(try instance.openSession(until: deadline), until: deadline)
+        var outcome = Outcome()
+        outcome.needsRestart = !archiver.isOn
+        let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").directory + "/")
+        if archiver.isOn, !isOurs, !["", ArchiveSettings.idleCommand].contains(archiver.command) {
+            outcome.ownArchiver = "archive_command"
+        }
+        if archiver.isOn, !archiver.library.isEmpty { outcome.ownArchiver = "archive_library" }
+        return outcome
+    }
+
+    private func open(_ bench: PgBackRest) throws {
+        try RepositoryDirectory(repository)?.make()
+        let found = try bench.stanzas()
+        if let other = found.first(where: { $0 != repository.stanza }) {
+            throw foreign("(stanza \(other))")
+        }
+        // On a stanza that exists this only compares.
+        if found.contains(repository.stanza) { try create(repository.stanza, bench) }
+        do { try create(stanza, bench) } catch {
+            // A full disk takes the directories, and refuses their files.
+            Self.tidy("remove the stanza of a trial") { try delete(stanza, bench) }
+            throw error
+        }
+    }
+
+    private func join(_ bench: PgBackRest) throws {
+        guard try bench.allStanzas().contains(stanza) else {
+            let advice =
+                repository.isS3
+                ? "the endpoint must lead all members to one server"
+                : "all data members must share the directory (NFS, for example); or use S3"
+            throw BackupError("it is not the same repository as on the primary: \(advice)")
+        }
+        let file = "\(bench.directory)/\(SecureRandom.key().prefix(8)).trial"
+        try Files.overwrite(file, Array(stanza.utf8))
+        try bench.run([PgBackRest.impatience, "archive-push", file], within: PgBackRest.briefLimit)
+    }
+
+    private func confirm(_ instance: PostgresInstance) throws {
+        let tool = PgBackRest(instance, stanza: repository.stanza)
+        let deadline = Deadline.after(.seconds(20))
+        func isInForce() throws -> Bool {
+            let end = Deadline.after(.seconds(5))
+            let archiver = try RunningArchiver(try instance.openSession(until: end), until: end)
+            return try tool.isWritten(policy) && archiver.command == tool.archiveCommand
+                && archiver.library.isEmpty
+        }
+        while !(try isInForce()) {
+            if Deadline.isPast(deadline) { throw BackupError("Postgres has not taken the archive_command") }
+            Deadline.pause(.milliseconds(100))
+        }
+        do throws(BackupError) {
+            try tool.run([PgBackRest.impatience, "--archive-timeout=60", "check"], within: .seconds(70))
+        } catch {
+            // With this status pgBackRest says only that no segment has come.
+            throw BackupError((error.status == 82 ? PushScript(tool).lastError : nil) ?? error.description)
+        }
+    }
+
+    // MARK: stanzas
+
+    private func foreign(_ detail: String) -> BackupError {
+        BackupError(
+            "it holds the backups of another cluster \(detail): give each cluster a directory or "
+                + "prefix of its own"
+        )
+    }
+
+    private func tool(for name: String, _ bench: PgBackRest) throws -> PgBackRest {
+        let tool = PgBackRest(bench.instance, stanza: name, directory: bench.directory)
+        try tool.write(policy)
+        return tool
+    }
+
+    private func create(_ name: String, _ bench: PgBackRest) throws {
+        let arguments = [PgBackRest.impatience, "--no-online", "stanza-create"]
+        do { try tool(for: name, bench).run(arguments, within: PgBackRest.briefLimit) } catch let error
+            as BackupError where error.status == 28
+        {
+            throw foreign("(the same name, but another system identifier or version of PostgreSQL)")
+        }
+    }
+
+    private func delete(_ name: String, _ bench: PgBackRest) throws {
+        let tool = try tool(for: name, bench)
+        // The stop concerns only the trial's own locks.
+        try tool.run(["stop"], within: PgBackRest.briefLimit)
+        try tool.run([PgBackRest.impatience, "--force", "stanza-delete"], within: PgBackRest.briefLimit)
+    }
+}
+
+/// How the running Postgres archives.
+private struct RunningArchiver {
+    let isOn: Bool
+    let command: String
+    let library: String
+
+    init(_ session: Session, until deadline: Int64) throws {
+        let row = try session.query(
+            """
+            select current_setting('archive_mode'), current_setting('archive_command'),
+            current_setting('archive_library', true)
+            """, until: deadline
+        ).first
+        (isOn, command, library) = (row?[0] != "off", row?[1] ?? "", row?[2] ?? "")
+    }
+}

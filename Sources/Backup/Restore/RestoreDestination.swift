@@ -1,0 +1,70 @@
+internal import Glibc
+internal import Platform
+public import Postgres
+
+/// The directory that `matriarch restore` fills.
+public struct RestoreDestination {
+    /// Absolute and without links.
+    public let path: String
+
+    public init(_ path: String) { self.path = Restore.resolved(path) }
+
+    /// The directory itself, or the nearest one above it that exists.
+    public var existingPart: String {
+        var part = path
+        while !Files.exists(part), part != "/" { part = Files.directory(of: part) }
+        return part
+    }
+
+    /// - Throws: unless it is missing or empty, or holds a restore that can go on.
+    public func checkEmpty() throws {
+        guard !path.utf8.contains(where: { $0 < 0x20 }) else {
+            throw BackupError("the directory's name has a line break or a control character")
+        }
+        guard Files.isDirectory(existingPart) else { throw BackupError("\(existingPart) is not a directory") }
+        guard existingPart == path, Restore.unfinished(in: path) == nil,
+            try Files.list(path).contains(where: { $0 != "lost+found" })
+        else { return }
+        throw BackupError("\(path) is not empty: a restore needs a new or an empty directory")
+    }
+
+    /// - Parameter others: more directories that are not the operator's to fill.
+    /// - Throws: when it is in or above one of the member's directories.
+    public func checkApart(from instance: PostgresInstance, and others: [String]) throws {
+        let data = instance.dataDirectory
+        let beside = [
+            instance.previousDirectory, instance.unfinishedDirectory, instance.adoptedDirectory,
+            instance.tornMarker, instance.divergedDirectory, instance.keptDirectory, data + ".verify",
+        ]
+        let own = [data, data + "/pg_wal", instance.walDirectory ?? data, instance.runtimeDirectory]
+        for other in (own + beside + others + Tablespace.linked(from: data).map(\.path)).map(Restore.resolved)
+        {
+            let (mine, theirs) = (path.split(separator: "/"), other.split(separator: "/"))
+            guard mine.starts(with: theirs) || theirs.starts(with: mine) else { continue }
+            throw BackupError(
+                "\(path) is in or above \(other), which is the cluster's: choose another directory")
+        }
+    }
+
+    /// Creates it for a user, or gives the empty one to that user.
+    public func make(for user: (uid: UInt32, gid: UInt32)) throws {
+        let mask = umask(0o022)
+        defer { umask(mask) }
+        try Files.makeDirectories(path, mode: 0o755)
+        let descriptor = try system("open", path) {
+            open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        }
+        defer { close(descriptor) }
+        if geteuid() == 0 { try system("chown", path) { fchown(descriptor, user.uid, user.gid) } }
+        try system("chmod", path) { fchmod(descriptor, 0o700) }
+    }
+
+    /// Removes the empty directories that `make` created below `existing`.
+    public func unmake(below existing: String) throws {
+        var part = path
+        while part != existing, part != "/" {
+            if Files.exists(part) { try system("rmdir", part) { rmdir(part) } }
+            part = Files.directory(of: part)
+        }
+    }
+}

@@ -1,0 +1,137 @@
+internal import Platform
+public import Postgres
+public import Supervision
+
+/// What the operator wants back.
+public enum RestoreTarget: Hashable, Sendable {
+    case time(RestoreTime)
+    case position(LSN)
+    case latest
+}
+
+/// The backup to restore, and how far to replay WAL on it.
+public struct RestorePlan: Hashable, Sendable {
+    public enum Goal: Hashable, Sendable, CustomStringConvertible {
+        /// Replay stops before the first commit after this time.
+        case time(RestoreTime)
+        /// Replay stops before the first record at or after this position.
+        case position(LSN)
+        /// No record follows that could stop the replay: it must read the segment that ends here.
+        case endOfArchive(LSN)
+
+        public var description: String {
+            switch self {
+            case .time(let time): "\(time)"
+            case .position(let lsn): "\(lsn)"
+            case .endOfArchive(let lsn): "the end of the archived WAL at \(lsn)"
+            }
+        }
+    }
+
+    public let backup: String
+    public let bytes: UInt64
+    public internal(set) var goal: Goal
+    public let timeline: Timeline
+    /// The WAL to replay. For a time, `end` is an upper bound.
+    let start: LSN
+    let end: LSN
+    /// For a time: the end of the archived WAL, unless a primary has committed after that time.
+    private(set) var lastArchived: LSN?
+
+    /// - Throws: for a target that can't be restored, with the nearest one that can.
+    public init(to target: RestoreTarget, from source: RestoreSource, in catalog: BackupCatalog)
+        throws(BackupError)
+    {
+        guard let latest = catalog.latestChoice else {
+            let why = catalog.gaps.last.map { "\($0)" } ?? "take one with matriarch backup create"
+            throw BackupError("\(source.location) has no backup that can be restored: \(why)")
+        }
+        let chooser = Chooser(catalog: catalog, mark: source.mark, last: latest.span)
+        let choice: Chooser.Choice
+        switch target {
+        case .time(let time):
+            (choice, goal) = (try chooser.choice(for: time), .time(time))
+            end =
+                catalog.backups(in: choice.span).first { $0.stop > choice.backup.stop }?.stop
+                ?? choice.span.to.lsn
+            if source.mark == nil { lastArchived = choice.span.to.lsn }
+        case .position(let lsn):
+            (choice, end) = (try chooser.choice(for: lsn), lsn)
+            goal = lsn == choice.span.to.lsn ? .endOfArchive(lsn) : .position(lsn)
+        case .latest:
+            choice = try chooser.present() ?? latest
+            end = source.mark?.lsn ?? latest.span.to.lsn
+            goal = source.mark == nil ? .endOfArchive(end) : .position(end)
+        }
+        (backup, bytes, start) = (choice.backup.label, choice.backup.bytes, choice.backup.start)
+        timeline = choice.span.timeline
+    }
+
+    /// An estimate: replay adds WAL and may add data.
+    public var neededBytes: UInt64 { bytes + min(start.behind(end) * 2, 1 << 30) + (32 << 20) }
+}
+
+private struct Chooser {
+    typealias Choice = (backup: BackupCatalog.Backup, span: BackupCatalog.Span)
+
+    let catalog: BackupCatalog
+    let mark: RestoreMark?
+    let last: BackupCatalog.Span
+
+    /// - Returns: nil when no primary has named the present, and the archive has no gap.
+    func present() throws(BackupError) -> Choice? {
+        if let mark, let choice = catalog.choice(forLSN: mark.lsn), mark.lsn < choice.span.to.lsn {
+            return choice
+        }
+        if mark == nil, catalog.openGap == nil { return nil }
+        let what = mark.map { "the present, \($0.lsn)," } ?? "the end of the archive"
+        throw refusal(what, nearest: end(of: last))
+    }
+
+    func choice(for lsn: LSN) throws(BackupError) -> Choice {
+        if let mark, lsn > mark.lsn, mark.lsn < last.to.lsn {
+            throw BackupError("\(lsn) is in the future: the primary has written up to \(mark.lsn)")
+        }
+        if let choice = catalog.choice(forLSN: lsn) { return choice }
+        let edges = catalog.spans.flatMap { [$0.from.lsn, $0.to.lsn] }
+        let nearest = edges.min { $0.behind(lsn) + lsn.behind($0) < $1.behind(lsn) + lsn.behind($1) }
+        throw refusal("\(lsn)", nearest: "--to-lsn \(nearest ?? last.to.lsn)")
+    }
+
+    func choice(for time: RestoreTime) throws(BackupError) -> Choice {
+        if let now = mark.map({ RestoreTime(microseconds: $0.time) }), time > now {
+            throw BackupError("\(time) is in the future: the nearest is the present, \(now) (--latest)")
+        }
+        for span in catalog.spans.reversed() where time <= lastTime(of: span) {
+            // A backup's end is known to the second. Within that second it is tried if no other one serves.
+            let backups = catalog.backups(in: span).filter { RestoreTime(seconds: $0.ended) <= time }
+            let sure = backups.last { RestoreTime(seconds: $0.ended + 1) <= time }
+            if let backup = sure ?? backups.first { return (backup, span) }
+        }
+        let edges = catalog.spans.flatMap { span in
+            let first = RestoreTime(seconds: span.from.time)
+            return [(first, "'\(first)'"), (lastTime(of: span), end(of: span))]
+        }
+        let nearest = edges.min {
+            abs($0.0.microseconds - time.microseconds) < abs($1.0.microseconds - time.microseconds)
+        }
+        throw refusal("\(time)", nearest: nearest?.1 ?? end(of: last))
+    }
+
+    private func lastTime(of span: BackupCatalog.Span) -> RestoreTime {
+        if let mark, (span.from.lsn..<span.to.lsn).contains(mark.lsn) {
+            return RestoreTime(microseconds: mark.time)
+        }
+        // The archive's times are rounded down to the second.
+        return RestoreTime(seconds: span.to.time + 1)
+    }
+
+    private func end(of span: BackupCatalog.Span) -> String {
+        "--to-lsn \(span.to.lsn), archived at \(RestoreTime(seconds: span.to.time))"
+    }
+
+    private func refusal(_ what: String, nearest: String) -> BackupError {
+        let reasons = [catalog.gaps.last?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
+        return BackupError("\(what) can't be restored: the nearest that can is \(nearest)\(reasons.joined())")
+    }
+}

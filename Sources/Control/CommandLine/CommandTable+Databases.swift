@@ -1,0 +1,126 @@
+extension CommandTable {
+    private static let asking: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
+    private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
+
+    static let settings = [
+        CommandEntry(
+            id: .configShow, aliases: [], summary: "Show the cluster-wide settings.",
+            details: """
+                Matriarch's own, then the Postgres settings made by `matriarch config set`, each with the
+                members whose value differs. Then the settings that `tuning` covers, as they are on this
+                member, each with its origin; --json leaves those out. For all others: `show all` in psql.
+                """,
+            flags: [], isReadOnly: true, place: .agent, exits: asking),
+        CommandEntry(
+            id: .configSet, aliases: [], summary: "Change settings of Matriarch or Postgres on all members.",
+            details: """
+                Such as max_connections=300 work_mem=32MB lease_duration=2s. Every reachable member tests them
+                first: if one rejects a value, nothing is changed. A setting that needs a restart waits for
+                `matriarch restart`; a Postgres that does not start with a new value starts with the old one,
+                and says so.
+                """,
+            operand: CommandOperand("KEY=VALUE", key: "settings", isRepeated: true),
+            flags: [CommandFlag("no-wait", help: "return once it has begun")], isReadOnly: false,
+            place: .agent, exits: changing),
+        CommandEntry(
+            id: .configReset, aliases: [], summary: "Reset cluster-wide settings.",
+            details: """
+                Postgres settings return to what each member's postgresql.conf says, and Matriarch's to their
+                defaults.
+                """,
+            operand: CommandOperand("KEY", key: "keys", isRepeated: true),
+            flags: [CommandFlag("no-wait", help: "return once it has begun")], isReadOnly: false,
+            place: .agent, exits: changing),
+    ]
+
+    private static let name = CommandOperand("NAME")
+    private static let app = CommandOperand("APP")
+    private static let superuser = CommandFlag("superuser", help: "may do anything in any database")
+    /// Of `url` and `attach`.
+    static let urlFormat = CommandFlag(
+        "format", "FORMAT", help: "libpq (all members; the default), single (one host) or jdbc")
+
+    static let accounts: [CommandEntry] = [
+        CommandEntry(
+            id: .userList, summary: "List the roles that can log in.",
+            details: "With the databases that each of them may connect to."),
+        CommandEntry(
+            id: .userCreate, summary: "Create a role that can log in.",
+            details: """
+                Generates and prints a password, unless --password-file gives one. For a database, see
+                `matriarch database create` and `matriarch attach`.
+                """,
+            operand: name,
+            flags: [
+                superuser,
+                CommandFlag(
+                    "password-file", "FILE", help: "its first line is the password; - for standard input"),
+            ]),
+        CommandEntry(
+            id: .userDrop, summary: "Drop a user and revoke its privileges.",
+            details: """
+                Ends the user's sessions. Refused while the user owns objects (the error names their
+                databases), and for the roles that the cluster needs.
+                """,
+            operand: name),
+        CommandEntry(
+            id: .databaseList, summary: "List the databases, with their owners and sizes.",
+            details: "Without templates. USERS are the roles that may connect."),
+        CommandEntry(
+            id: .databaseCreate, summary: "Create a database.",
+            details: "It is created on the primary and replicated to the standbys.", operand: name,
+            flags: [CommandFlag("owner", "ROLE", help: "its owner; operator_role when left out")]),
+        CommandEntry(
+            id: .databaseDrop, summary: "Drop a database and all its data.",
+            details: "On a terminal it asks first. Refused while sessions are connected to it.",
+            operand: name,
+            flags: [
+                CommandFlag("force", help: "end the sessions that are connected to it"),
+                CommandFlag("yes", help: "do not ask for confirmation"),
+            ]),
+        CommandEntry(
+            id: .attach, summary: "Create a user and a database for an application.",
+            details: """
+                Both are named after APP, in lower case and with _ for -. Prints DATABASE_URL with a new
+                password and all members; with --format single, or where no agent runs, only this node.
+                An application that was detached gets its database and objects back. Other roles
+                can't connect to that database, unless release 0.2 created the cluster.
+                """,
+            operand: app, flags: [superuser, urlFormat]),
+        CommandEntry(
+            id: .detach, summary: "Lock an application out, and keep its data.",
+            details: """
+                Ends the application's sessions and drops its user. The user's objects belong to the role
+                NAME_detached until `matriarch attach` is given the same APP.
+                """,
+            operand: app),
+    ]
+
+    static let sessions = [
+        CommandEntry(
+            id: .sessions, aliases: [], summary: "List the primary's sessions with their true addresses.",
+            details: """
+                Postgres sees a proxy's address. This shows the client's, and the node that it came through.
+                A session at postgres_port comes through `(direct)`, and one on Postgres' own socket through
+                `(socket)`. `(unknown)` means that a proxy did not answer, or has lost its client. The agents'
+                sessions and replication are left out. Needs root or the agent's user.
+                """,
+            flags: [], isReadOnly: false, place: .agent,
+            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+    ]
+}
+
+extension CommandEntry {
+    /// The program sends the agent an `account request` for it, or logs in to Postgres itself.
+    fileprivate init(
+        id: CommandID, summary: String, details: String, operand: CommandOperand? = nil,
+        flags: [CommandFlag] = []
+    ) {
+        self.init(
+            id: id, aliases: [], summary: summary,
+            details: details + "\nNeeds root, the agent's user, or a superuser's PGUSER and PGPASSWORD.",
+            operand: operand, flags: flags,
+            isReadOnly: false, place: .program,
+            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+    }
+}

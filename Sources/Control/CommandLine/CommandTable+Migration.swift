@@ -1,0 +1,132 @@
+extension CommandTable {
+    static let adoption = [
+        CommandEntry(
+            id: .adopt, aliases: [], summary: "Take over the data directory of a primary or a standby.",
+            details: """
+                On a node that has never been a member, before matriarchd starts for the first time. A
+                primary's node bootstraps the cluster, with bootstrap_expect = 1. A standby's node joins it,
+                without that setting, and follows or is rewound. DIRECTORY is moved to data_directory, unless
+                it is that already: nothing is copied.
+
+                Settings are kept with all that they include, and the primary's pg_hba.conf and pg_ident.conf
+                become the cluster's access rules. Nothing in the databases is changed but for the roles that
+                matriarchd needs. All checks come before the first change. A running Postgres is asked as a
+                superuser; set PGUSER and PGPASSWORD if that takes a password.
+
+                DIRECTORY may also be a crash-consistent copy of any member's data, such as a snapshot of its
+                volume. Its WAL is replayed, and it gets a new system identifier. It loses all that leads to
+                its origin: archive settings, replication slots and the state directory. Logical
+                subscriptions are disabled. The new cluster needs a secret and peers of its own.
+                """,
+            operand: CommandOperand("DIRECTORY"),
+            flags: [
+                CommandFlag("check", help: "change nothing, and list what would differ; Postgres may run"),
+                CommandFlag("dry-run", help: "the same as --check"),
+                CommandFlag("stop", help: "stop Postgres first, once all checks have passed"),
+            ], isReadOnly: false, place: .program,
+            exits: [.done, .refused, .notPermitted])
+    ]
+
+    static let importing = [
+        CommandEntry(
+            id: .importPatroni, aliases: [], summary: "Print a matriarch.conf for a patroni.yml.",
+            details: """
+                Each key of FILE becomes a setting, or is named in a comment. Passwords are never printed,
+                and nothing is changed. FILE may be a directory of such files, as for Patroni, or the output
+                of patronictl show-config. A file has at most 1 MB. PATRONI_ variables are not read.
+
+                Run it on each member, as root or postgres: the cluster's live settings are read from
+                patroni.dynamic.json in the data directory. Without that file, bootstrap.dcs is used.
+                """,
+            operand: CommandOperand("FILE"),
+            flags: [CommandFlag("dynamic", "FILE", help: "the output of patronictl show-config")],
+            isReadOnly: true, place: .program, exits: [.done, .refused]),
+        CommandEntry(
+            id: .importRepmgr, aliases: [], summary: "Print a matriarch.conf for a repmgr.conf.",
+            details: """
+                Each key of FILE, and of the files that it includes, becomes a setting or is named in a
+                comment. Passwords are never printed, and nothing is changed. A file has at most 1 MB.
+
+                Run it on each member, as root or postgres: synchronous_standby_names and primary_conninfo
+                are read from Postgres' own files.
+                """,
+            operand: CommandOperand("FILE"), flags: [], isReadOnly: true, place: .program,
+            exits: [.done, .refused]),
+    ]
+
+    static let release = [
+        CommandEntry(
+            id: .release, aliases: [], summary: "Leave a plain Postgres that runs without Matriarch.",
+            details: """
+                Ends the whole cluster. Postgres and matriarchd stop on every member. The primary stays the
+                primary, the others become its standbys, and settings and access rules go into the usual
+                files of each data directory. The command waits until this node is plain, and prints how to
+                start Postgres. Nothing fails over from then on; `matriarch adopt` is the way back.
+
+                Where matriarchd does not run, it releases this node alone. A standby stays a standby. The
+                last primary is released only if no other member's agent answers.
+                """,
+            flags: [
+                CommandFlag("dry-run", help: "only say what would be done"),
+                CommandFlag("yes", help: "do not ask"),
+            ],
+            isReadOnly: false, place: .leader,
+            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+    ]
+
+    private static let upgradeExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
+
+    static let upgrade = [
+        CommandEntry(
+            id: .upgrade, aliases: [], summary: "Upgrade the cluster to another major version of PostgreSQL.",
+            details: """
+                While clients write, each member checks the new version's programs, extensions and settings,
+                and the primary rehearses pg_upgrade --link on a copy of the schema. An obstacle ends the
+                command with 1. Then clients are held, the primary runs pg_upgrade --link, and the standbys
+                link their own files. If anything fails before that is done, the old version goes on.
+
+                One standby keeps the old data until `matriarch upgrade finish`, if the cluster has two that
+                could take over. The command asks before it holds clients. Ending it after that does not
+                end the upgrade; `matriarch upgrade cancel` does.
+                """,
+            flags: [
+                CommandFlag("to", "MAJOR", help: "the new major version, such as 18"),
+                CommandFlag(
+                    "bin-directory", "DIR",
+                    help: "its programs on every member; beside the present ones when left out"),
+                CommandFlag("dry-run", help: "check and rehearse, and change nothing"),
+                CommandFlag("yes", help: "do not ask"),
+            ],
+            isReadOnly: false, place: .agent, exits: upgradeExits),
+        CommandEntry(
+            id: .upgradeCancel, aliases: [], summary: "Abandon a major upgrade that is under way.",
+            details: """
+                Ends pg_upgrade, and returns when the old version takes writes again. No write is lost. Once
+                the new version is the cluster's, the command is refused.
+                """,
+            flags: [], isReadOnly: false, place: .leader, exits: upgradeExits),
+        CommandEntry(
+            id: .upgradeFinish, aliases: [], summary: "End a major upgrade, and give up the way back.",
+            details: """
+                The standby that kept the old data changes to the new version and follows the primary. All
+                members remove what is left of the old data. Clients notice nothing.
+                """,
+            flags: [
+                CommandFlag("dry-run", help: "only say what would be done"),
+                CommandFlag("yes", help: "do not ask at a terminal"),
+            ],
+            isReadOnly: false, place: .leader, exits: upgradeExits),
+        CommandEntry(
+            id: .upgradeRollback, aliases: [],
+            summary: "Go back to the version before an unfinished upgrade.",
+            details: """
+                Every write since the upgrade is lost. The standby that kept the old data becomes the primary,
+                and the other members are cloned from it.
+                """,
+            flags: [
+                CommandFlag("dry-run", help: "only say what would be lost"),
+                CommandFlag("yes", help: "do not ask"),
+            ],
+            isReadOnly: false, place: .leader, exits: upgradeExits),
+    ]
+}

@@ -1,0 +1,118 @@
+internal import Glibc
+internal import Platform
+public import Postgres
+public import Supervision
+
+/// Makes the old server's pg_hba.conf and pg_ident.conf the first access rules of the cluster.
+struct AdoptedAccess {
+    private let settings: AdoptedSettings
+    private let terms: AdoptionTerms
+    private let path: String
+    private let rules: AccessFile
+    private let ident: AccessFile?
+
+    private var old: PostgresInstance { settings.place.old }
+
+    init(_ settings: AdoptedSettings, _ terms: AdoptionTerms) throws {
+        func place(_ name: String) throws -> String {
+            if let path = try settings.server.ask("show \(name)_file").value { return path }
+            let path =
+                settings.assigned[name + "_file"] ?? "\(settings.server.defaultDirectory)/pg_\(name).conf"
+            return path.hasPrefix("/") ? path : settings.place.old.data(path)
+        }
+        (self.settings, self.terms) = (settings, terms)
+        path = try place("hba")
+        rules = try AccessFile(path: path)
+        // Postgres runs without this file.
+        let maps = try place("ident")
+        ident = try Files.exists(maps) ? AccessFile(path: maps) : nil
+    }
+
+    func write() throws {
+        for (file, text) in zip(
+            PostgresInstance.adoptedAccessFiles(in: old.dataDirectory), [rules.text, ident?.text ?? ""])
+        {
+            try Files.replaceDurably(file, Array(text.utf8))
+        }
+    }
+
+    private func located(_ error: AccessError) -> String {
+        "\((error.isOfIdent ? ident : rules)?.locate(error) ?? error)"
+    }
+
+    func examine(into report: inout AdoptionReport) {
+        do {
+            let objections = try HBARule.all(in: rules.text).compactMap { rule in
+                ClientRules.objection(to: rule).map { located(AccessError(line: rule.line.number, $0)) }
+            }
+            guard objections.isEmpty else { return report.obstacles += objections }
+            let client = try ClientRules(rules: rules.text, ident: ident?.text ?? "")
+            try client.check(on: old.version)
+            _ = try ClientClasses(client.rules, try OwnNetworks.read())
+            var trial = old
+            // systemd makes the runtime directory when the agent starts.
+            if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
+            switch TrialServer(trial).load(client) {
+            case .loaded: break
+            case .refused(let error): throw error
+            case .unknown(let reason): report.lines.append("Postgres could not try the rules: \(reason)")
+            }
+            report.lines += notes(client)
+        } catch {
+            report.obstacles.append((error as? AccessError).map(located) ?? "\(error)")
+        }
+    }
+
+    private func notes(_ client: ClientRules) -> [String] {
+        var notes = [
+            "\(path) becomes the cluster's access rules, with its user name maps. An address still means the "
+                + "client's, through whichever node it comes; local rules hold for the socket in "
+                + "\(old.socketDirectory)"
+        ]
+        notes += client.rules.compactMap { rule in
+            change(of: rule).map { located(AccessError(line: rule.line.number, $0)) }
+        }
+        if old.hasPooler, client.dependsOnAddress { notes.append(PostgresInstance.poolerWarning.reason) }
+        if !admitsOperator(client), let role = old.operatorRole {
+            notes.append(
+                "the rules may not let \(role) in from \(ownAddress), and `matriarch connect` then "
+                    + "connects as the agent's role")
+        }
+        return notes
+    }
+
+    /// How a rule's effect changes.
+    private func change(of rule: HBARule) -> String? {
+        if rule.kind == .local { return nil }
+        if rule.method == "ident" {
+            return "ident works only at port \(old.port): through a proxy this line rejects its clients"
+        }
+        if terms.wantsTLS, !OperatorTLS.isTrue(settings.assigned["ssl"]),
+            [.hostssl, .hostnossl].contains(rule.kind)
+        {
+            return "TLS will be offered, and most clients take it: they will "
+                + (rule.kind == .hostssl ? "match this line" : "no longer match this line")
+        }
+        guard rule.method == "trust" else { return nil }
+        return "trust lets these clients in without a password; a loopback address means that of any member"
+    }
+
+    private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }
+
+    /// A rule that only Postgres could match, such as one for a group, counts as no match.
+    private func admitsOperator(_ client: ClientRules) -> Bool {
+        let rule = try? AccessMatcher(old, until: BootClock.now()).firstRule(
+            of: client.rules, user: old.operatorRole ?? "", database: AgentDatabase.usual,
+            address: IPNetwork(address: ownAddress), tls: terms.wantsTLS)
+        return rule?.isReject == false
+    }
+}
+
+extension PostgresInstance {
+    /// The rules of adopted data that waits for this node to bootstrap a cluster; nil when there are none.
+    public func adoptedAccess() throws -> AccessPolicy? {
+        let places = [adoptedDirectory, dataDirectory].map(PostgresInstance.adoptedAccessFiles)
+        guard let files = places.first(where: { Files.exists($0[0]) }) else { return nil }
+        return try .checked(rules: try Files.readText(files[0]), ident: try Files.readText(files[1]))
+    }
+}

@@ -1,0 +1,132 @@
+internal import Platform
+internal import Postgres
+
+/// Creates the agent's role in an adopted primary. The agent creates the other roles itself.
+struct AdoptedRoles {
+    let old: PostgresInstance
+    /// Nil for a copy of a member's data, whose roles get the new cluster's passwords.
+    let terms: AdoptionTerms?
+
+    private static func literal(_ text: String) -> String { "E" + text.asSettingValue }
+
+    private var operatorRole: String { old.operatorRole ?? "" }
+
+    /// One row of flags: the agent's role is somebody else's, the replication role exists, the operator's
+    /// role has a password, and the agent's role is ours.
+    private var question: String {
+        let admin = Self.literal(old.adminRole)
+        return """
+            select concat(bool_or(rolname = \(admin) and not ours), \
+            bool_or(rolname = \(Self.literal(terms?.replicationRole ?? ""))), \
+            bool_or(rolname = \(Self.literal(operatorRole)) and rolpassword is not null), \
+            bool_or(rolname = \(admin) and ours)) as flags \
+            from pg_authid, lateral (select coalesce(shobj_description(pg_authid.oid, 'pg_authid'), '') \
+            like '%matriarch%' as ours) mark
+            """
+    }
+
+    private struct Found {
+        let isAdminTaken: Bool
+        let hasReplicationRole: Bool
+        let hasPassword: Bool
+        /// An agent or `adopt` has been here before.
+        let isKnown: Bool
+
+        init?(_ flags: (some StringProtocol)?) {
+            guard let flags = flags?.map({ $0 == "t" }), flags.count == 4 else { return nil }
+            (isAdminTaken, hasReplicationRole, hasPassword, isKnown) = (
+                flags[0], flags[1], flags[2], flags[3]
+            )
+        }
+    }
+
+    private var statement: String {
+        let role = Self.literal(old.adminRole)
+        var body =
+            "if not exists (select from pg_roles where rolname = \(role)) then "
+            + "execute format('create role %I', \(role)); end if; "
+            + "execute format('alter role %I superuser login', \(role)); "
+        if let terms {
+            let keeps =
+                terms.operatorPassword != nil
+                ? "false"
+                : "exists (select from pg_authid where rolname = \(Self.literal(operatorRole)) and "
+                    + "rolpassword is not null)"
+            body +=
+                "execute format('comment on role %I is %L', \(role), case when \(keeps) then "
+                + "\(Self.literal(RoleMarker.adoptedWithPassword)) else "
+                + "\(Self.literal(RoleMarker.adopted)) end); "
+        }
+        return "do \(Self.literal("begin \(body)end"))"
+    }
+
+    /// Roles can be read only through a running server.
+    func examine(_ server: FormerServer, into report: inout AdoptionReport) throws {
+        guard let terms else { return }
+        guard let found = Found(try server.ask(question).value) else {
+            return report.lines += [
+                "the roles can't be read now. If one is called \(old.adminRole) or "
+                    + "\(terms.replicationRole), the agents take it over: set admin_role or "
+                    + "replication_role to another name",
+                terms.operatorPassword == nil
+                    ? "\(operatorRole) keeps its password, if it has one" : passwordNote(hasPassword: true),
+            ]
+        }
+        if found.isAdminTaken {
+            report.obstacles.append(
+                "the role \(old.adminRole) exists: set admin_role to an unused name on all nodes")
+        }
+        if found.hasReplicationRole, !found.isKnown, !terms.isReplicationPasswordGiven {
+            report.obstacles.append(
+                "the role \(terms.replicationRole) exists, and would get a new password and serve "
+                    + "members only: set replication_role to an unused name on all nodes")
+        } else {
+            report.lines += notes(found)
+        }
+    }
+
+    private func notes(_ found: Found) -> [String] {
+        guard let terms else { return [] }
+        var notes = [passwordNote(hasPassword: found.hasPassword)]
+        if found.isAdminTaken {
+            notes.append(
+                "the role \(old.adminRole) becomes the agent's: a superuser that nobody else can log in as")
+        }
+        if found.hasReplicationRole {
+            notes.append(
+                "the role \(terms.replicationRole) becomes the members' own, with the cluster's password: a "
+                    + "standby that logs in as it gets no WAL until it is adopted too")
+        }
+        return notes
+    }
+
+    private func passwordNote(hasPassword: Bool) -> String {
+        if terms?.operatorPassword != nil {
+            return "\(operatorRole) gets the password in operator_password_file"
+        }
+        guard hasPassword else { return "\(operatorRole) has no password, and gets one from the agent" }
+        return
+            "\(operatorRole) keeps its password, which the cluster does not know. For `matriarch "
+            + "connect` and the file operator_password, run later: matriarch password rotate "
+            + "operator --password-file FILE"
+    }
+
+    /// While clients still write, this costs them no time.
+    func make(by server: FormerServer) throws { _ = try server.ask(statement) }
+
+    /// In single-user mode no client can connect and no password is needed.
+    ///
+    /// - Returns: what `examine` could not tell.
+    func makeAlone() throws -> [String] {
+        let (isSuccess, output, error) = try PrivateServer.runAlone(
+            old, question + "\n" + statement, [("shared_buffers", "16MB"), ("huge_pages", "off")],
+            until: Deadline.after(.seconds(280)))
+        guard isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
+            let found = Found(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
+        else {
+            let said = old.cause(ofFailed: "adopt", saying: error + output)
+            throw PostgresError.refused("creating the role \(old.adminRole)", said)
+        }
+        return notes(found)
+    }
+}

@@ -1,0 +1,152 @@
+internal import Config
+internal import Platform
+internal import Postgres
+
+/// The settings of the old server, as a postgresql.conf and a postgresql.auto.conf that need no other file.
+struct AdoptedSettings {
+    /// The agent decides where these files lie.
+    static let pathKeys: Set = [
+        "config_file", "data_directory", "hba_file", "ident_file", "external_pid_file",
+        "stats_temp_directory",
+    ]
+    /// The agent decides whom a standby follows, who waits for it, and when its recovery ends.
+    private static let replicationKeys: Set = [
+        "primary_conninfo", "primary_slot_name", "synchronous_standby_names", "restore_command",
+        "archive_cleanup_command", "recovery_end_command", "promote_trigger_file", "recovery_target",
+        "recovery_target_name", "recovery_target_time", "recovery_target_xid", "recovery_target_lsn",
+        "recovery_target_inclusive", "recovery_target_action", "recovery_target_timeline",
+    ]
+    static let droppedKeys = pathKeys.union(replicationKeys)
+    /// These name a file or a directory, which may be relative to the data directory.
+    static let fileKeys: Set = [
+        "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "ssl_dh_params_file",
+        "krb_server_keyfile", "log_directory",
+    ]
+    /// The agent's values for these give way to any that the operator has set.
+    private static let defaults = [
+        "max_slot_wal_keep_size", "password_encryption", "tcp_keepalives_count", "tcp_keepalives_idle",
+        "tcp_keepalives_interval",
+    ]
+    /// Postgres' default. A primary with more would pause the replay of standbys that are not adopted yet.
+    private static let leastWALSenders = 10
+    /// Slots for members and base backups, beside those that are there.
+    private static let spareSlots = (least: 20, ample: ManagedSettings.walSenders)
+
+    let server: FormerServer
+    let place: AdoptionPlace
+    /// The old `config_file`.
+    let file: String
+    /// The last value of each setting that a file or the command line sets, as it is written there.
+    let assigned: [String: String]
+    private(set) var kept = KeptSettings()
+    private let main: [SettingLine]
+    private let automatic: [SettingLine]
+
+    private var old: PostgresInstance { place.old }
+
+    init(_ server: FormerServer, _ place: AdoptionPlace) throws {
+        (self.server, self.place) = (server, place)
+        file = try server.settingsFile()
+        // Postgres names the file and the line of an error.
+        _ = try server.configured("port", by: file)
+        func lines(_ path: String) throws -> [SettingLine] {
+            try SettingLine.flattened(
+                SettingLine.all(in: OriginalFiles(old: place.old).original(of: path)), of: path)
+        }
+        let altered = place.old.data("postgresql.auto.conf")
+        main = try lines(file)
+        automatic = try Files.exists(altered) ? lines(altered) : []
+        assigned = (main + automatic + server.options.map { SettingLine($0.name, $0.value) }).values
+        kept = try keptSettings()
+    }
+
+    /// The value that the old server would start with.
+    func configured(_ name: String) throws -> String { try server.configured(name, by: file) }
+
+    func number(_ name: String) throws -> Int {
+        guard let number = Int(try configured(name)) else {
+            throw PostgresError.refused("reading \(file)", "\(name) is no number")
+        }
+        return number
+    }
+
+    private func keptSettings() throws -> KeptSettings {
+        var kept = KeptSettings()
+        for name in Self.defaults { kept.values[name] = assigned[name] }
+        let floors = [
+            "wal_keep_size": ManagedSettings.keptMegabytes,
+            "superuser_reserved_connections": ManagedSettings.reservedConnections,
+        ]
+        for (name, floor) in floors where assigned[name] != nil {
+            let own = try number(name)
+            if own > floor { kept.values[name] = String(own) }
+        }
+        kept.values["max_wal_senders"] = String(Self.leastWALSenders)
+        let slots = try PostgresFiles.names(in: old.data("pg_replslot"), as: "pg_replslot").count
+        if try slots + Self.spareSlots.least > max(ManagedSettings.slots, number("max_replication_slots")) {
+            kept.values["max_replication_slots"] = String(slots + Self.spareSlots.ample)
+        }
+        return kept
+    }
+
+    /// The value that leads to the same file after the move; nil where the old one does.
+    func relocated(_ name: String) -> String? {
+        guard Self.fileKeys.contains(name), let value = assigned[name], !place.stays else { return nil }
+        if value.hasPrefix(old.dataDirectory + "/") {
+            return String(value.dropFirst(old.dataDirectory.count + 1))
+        }
+        guard value.hasPrefix("../") else { return nil }
+        var (directory, rest) = (old.dataDirectory, value[...])
+        while rest.hasPrefix("../") {
+            (directory, rest) = (Files.directory(of: directory), rest.dropFirst(3))
+        }
+        return (directory == "/" ? "/" : directory + "/") + rest
+    }
+
+    /// Why Postgres would not work with these settings under an agent.
+    func obstacles() throws -> [String] {
+        let replaced = Self.droppedKeys.union(Self.fileKeys).union(ManagedSettings.managedKeys)
+        var found = assigned.filter { !replaced.contains($0.key) && place.isBrokenByMove($0.value) }.keys
+            .sorted()
+            .map { place.obstacle("a path in \($0)") }
+        let reserved =
+            try (kept.number("superuser_reserved_connections") ?? ManagedSettings.reservedConnections)
+            + (assigned["reserved_connections"] == nil ? 0 : number("reserved_connections"))
+        if try number("max_connections") <= reserved {
+            found.append("max_connections must be more than the \(reserved) that will be reserved: raise it")
+        }
+        if OperatorTLS.isTrue(assigned["db_user_namespace"]) {
+            found.append(
+                "db_user_namespace changes the name of every role, so the agent could not log in: turn it off"
+            )
+        }
+        if server.postmaster == nil,
+            let library = Libraries(old, path: assigned["dynamic_library_path"])
+                .missing(in: assigned["shared_preload_libraries"] ?? "").first
+        {
+            found.append(
+                "shared_preload_libraries names \(library), which is not installed here: install its package")
+        }
+        return found
+    }
+
+    func write() throws {
+        // ALTER SYSTEM would win over the former command line, and the agent removes managed keys from it.
+        let moved = assigned.keys.filter { name in
+            server.options.contains { $0.name == name } || relocated(name) != nil
+                || (ManagedSettings.managedKeys.contains(name) && automatic.contains { $0.name == name })
+        }
+        let last = moved.filter { !Self.droppedKeys.contains($0) }.sorted().map {
+            SettingLine($0, relocated($0) ?? assigned[$0] ?? "")
+        }
+        let heading = SettingLine(
+            comment: "From the former command line or ALTER SYSTEM, and paths that moved:")
+        let lines = main.commentingOut(Self.droppedKeys) + (last.isEmpty ? [] : [heading] + last)
+        try Files.replaceDurably(old.data("postgresql.conf"), SettingLine.text(of: lines))
+        let gone = Self.droppedKeys.union(moved)
+        try Files.replaceDurably(
+            old.data("postgresql.auto.conf"),
+            SettingLine.text(of: automatic.filter { $0.name.map(gone.contains) != true }))
+        try kept.write(in: old)
+    }
+}

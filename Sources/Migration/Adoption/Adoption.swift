@@ -1,0 +1,159 @@
+internal import Platform
+public import Postgres
+
+/// Prepares an existing data directory for the agent: a primary's, from which this node bootstraps a cluster,
+/// or a standby's, with which it joins one (docs/internals/migration.md: Adoption).
+///
+/// Creating this value makes all checks and changes nothing. After a crash the whole is run again.
+public struct Adoption {
+    public private(set) var report = AdoptionReport()
+    public let isStandby: Bool
+    /// Nil when the control file can't be read.
+    public var systemIdentifier: UInt64? { try? ControlData.read(old).systemIdentifier }
+    /// The port of the Postgres that runs in the directory.
+    public private(set) var occupiedPort: Int?
+
+    private let place: AdoptionPlace
+    private let roles: AdoptedRoles
+    private var server: FormerServer?
+    private var manager: FormerManager?
+    private var settings: AdoptedSettings?
+    private var access: AdoptedAccess?
+
+    private var old: PostgresInstance { place.old }
+    /// An earlier run has done all but the move.
+    private var isPrepared: Bool { Files.exists(old.adoptedMarker) && !OriginalFiles(old: old).isPending }
+
+    /// - Parameter mayRun: a running Postgres is no obstacle.
+    public init(of directory: String, by instance: PostgresInstance, terms: AdoptionTerms, mayRun: Bool) {
+        var old = instance
+        old.dataDirectory = directory
+        place = AdoptionPlace(instance: instance, old: old)
+        roles = AdoptedRoles(old: old, terms: terms)
+        isStandby = Files.exists(old.standbySignal)
+        var report = AdoptionReport()
+        if report.attempt({ try DataDirectory.check(old) }) != nil {
+            do { try examine(terms, mayRun: mayRun, into: &report) } catch {
+                report.obstacles.append("\(error)")
+            }
+        }
+        self.report = report
+    }
+
+    private mutating func examine(_ terms: AdoptionTerms, mayRun: Bool, into report: inout AdoptionReport)
+        throws
+    {
+        report.obstacles += try place.obstacles() + place.linkObstacles()
+        let server = try FormerServer(old, password: terms.operatorPassword)
+        self.server = server
+        if let pid = server.postmaster?.entry.pid, !mayRun || isPrepared {
+            let other = mayRun ? "" : ", or add --stop"
+            report.obstacles.append("Postgres runs in it (process \(pid)): stop it first\(other)")
+        }
+        _ = report.attempt { try checkState(isRunning: server.postmaster != nil) }
+        if isPrepared { return }
+        let settings = try AdoptedSettings(server, place)
+        self.settings = settings
+        let manager = try FormerManager(old: old, session: server.session, assigned: settings.assigned)
+        self.manager = manager
+        if let found = report.attempt(manager.obstacles) { report.obstacles += found }
+        if server.postmaster != nil { occupiedPort = try settings.number("port") }
+        report.obstacles += try settings.obstacles()
+        let differences = try SettingDifferences(settings, terms, isStandby: isStandby)
+        report.differences = try differences.all()
+        report.lines += try differences.notes()
+        if isStandby {
+            report.lines += try standbyNotes()
+        } else {
+            let access = report.attempt { try AdoptedAccess(settings, terms) }
+            access?.examine(into: &report)
+            self.access = access
+            try roles.examine(server, into: &report)
+        }
+        if server.postmaster != nil, server.session == nil {
+            report.lines.append(
+                "no superuser can log in, so settings are read from the files, and no checkpoint "
+                    + "shortens the stop: set PGUSER and PGPASSWORD")
+        }
+        report.lines += try manager.leftovers()
+        FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(
+            into: &report)
+    }
+
+    private func checkState(isRunning: Bool) throws {
+        func refusal(_ text: String) -> PostgresError { .refused(old.dataDirectory, text) }
+        let control = try ControlData.read(old)
+        if isStandby { return }
+        if control.wasRecovering || Files.exists(old.data("recovery.signal")) {
+            throw refusal(
+                "it is in recovery and has no standby.signal: let Postgres finish, or make it a standby")
+        }
+        if !isRunning, control.state != .shutDown {
+            throw refusal("Postgres did not stop cleanly: start it there, and adopt it with --stop")
+        }
+    }
+
+    private func standbyNotes() throws -> [String] {
+        var notes = [
+            "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
+                + "and pg_ident.conf are not read",
+            "it follows the cluster's primary, or is rewound if it has diverged",
+        ]
+        let control = try old.run("pg_controldata", ["-D", old.dataDirectory], limit: 10)
+        if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
+            notes.append(
+                "it has neither checksums nor wal_log_hints: if it has diverged, it is cloned, not rewound")
+        }
+        return notes
+    }
+
+    /// Stops Postgres if it runs, and prepares the directory.
+    ///
+    /// - Returns: what was done, in sentences for the operator.
+    public func run() throws -> [String] {
+        guard report.obstacles.isEmpty, let server else {
+            throw PostgresError.refused(
+                "adopting \(old.dataDirectory)", report.obstacles.joined(separator: "; "))
+        }
+        var notes: [String] = []
+        if let settings {
+            if !isStandby { try roles.make(by: server) }
+            try server.stop()
+            if let other = Postmaster.find(old) {
+                throw PostgresError.refused(
+                    old.dataDirectory,
+                    "something has started Postgres again (process \(other.entry.pid)): end that first")
+            }
+            if server.postmaster != nil { try checkState(isRunning: false) }
+            notes = try prepare(settings, needsRole: !isStandby && server.session == nil)
+        }
+        try FormerManager.setFilesAside(in: old)
+        if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption where it is"] }
+        return notes + [
+            "\(old.dataDirectory) is ready for adoption as \(try place.move(isStandby: isStandby))"
+        ]
+    }
+
+    private func prepare(_ settings: AdoptedSettings, needsRole: Bool) throws -> [String] {
+        let originals = OriginalFiles(old: old)
+        try originals.save()
+        var notes: [String] = []
+        do {
+            try settings.write()
+            try access?.write()
+            try manager?.tidy()
+            if needsRole { notes += try roles.makeAlone() }
+            try Files.replaceDurably(old.adoptedMarker, isStandby ? PostgresInstance.adoptedStandbyMark : [])
+        } catch {
+            try originals.restore()
+            throw PostgresError.refused(
+                "\(error)", "Postgres is stopped, and can be started with its old settings")
+        }
+        let instance = place.instance
+        return notes + [
+            "the settings of \(settings.file) and of all that it includes are now in "
+                + "\(instance.data("postgresql.conf")); what was replaced is in "
+                + "\(instance.data(try originals.keep()))"
+        ]
+    }
+}

@@ -1,0 +1,96 @@
+internal import Glibc
+internal import Platform
+internal import Postgres
+
+/// Where adopted data lies, where it goes, and whether it can go there.
+struct AdoptionPlace {
+    let instance: PostgresInstance
+    /// The same instance with the data directory at its present path.
+    let old: PostgresInstance
+
+    /// Whether the directory is `data_directory` itself.
+    var stays: Bool { Files.isSame(old.dataDirectory, instance.dataDirectory) }
+
+    private var staying: String {
+        "set data_directory = '\(old.dataDirectory)', and the data stays where it is"
+    }
+
+    /// - Returns: why the directory can't become `data_directory`, each with its remedy.
+    func obstacles() throws -> [String] {
+        var found: [String] = []
+        for other in [instance.dataDirectory, instance.adoptedDirectory]
+        where !Files.isSame(other, old.dataDirectory) {
+            var there = instance
+            there.dataDirectory = other
+            if !DataDirectory.isAbsent(there) {
+                found.append("\(other) holds data already: move that away first")
+            }
+        }
+        let data = instance.dataDirectory
+        if !stays, Files.isMountPoint(data) || Files.target(of: data) != nil {
+            found.append("data_directory (\(data)) is a mount point or a link: name a directory below it")
+        }
+        let (from, to) = (Files.directory(of: old.dataDirectory), Files.directory(of: instance.dataDirectory))
+        // The agent keeps markers and clones beside the data directory.
+        for path in Set([from, to]).sorted() where access(path, W_OK | X_OK) != 0 {
+            found.append(
+                "\(OwnUser.name) must be able to write in \(path): install -d -o \(OwnUser.name) \(path)")
+        }
+        if Files.isMountPoint(old.dataDirectory) {
+            found.append(
+                "\(old.dataDirectory) is a mount point, which a clone could not replace: move its "
+                    + "files into a directory on that disk, and name that in data_directory")
+        } else if !stays, Files.exists(to), try !canRename(from, to) {
+            found.append(
+                "\(old.dataDirectory) is not on the same file system as data_directory "
+                    + "(\(instance.dataDirectory)): \(staying)")
+        }
+        return found
+    }
+
+    /// Two mounts of one disk have the same device number. Linux compares the mounts before it looks for the
+    /// name, and it never renames "." anyway.
+    private func canRename(_ from: String, _ to: String) throws(SystemError) -> Bool {
+        let devices = try [old.dataDirectory, to].map { path throws(SystemError) in
+            var status = stat()
+            try system("stat", path) { stat(path, &status) }
+            return status.st_dev
+        }
+        return devices[0] == devices[1] && (rename(from + "/.", to + "/.") == 0 || errno != EXDEV)
+    }
+
+    /// Whether a text holds a path that leads elsewhere once the directory has moved.
+    func isBrokenByMove(_ text: String) -> Bool {
+        if stays { return false }
+        let words = text.split { " \t'\"=:,;()<>".contains($0) }
+        return words.contains { $0.hasPrefix("../") || ($0 + "/").hasPrefix(old.dataDirectory + "/") }
+    }
+
+    func obstacle(_ what: String) -> String {
+        "\(what) depends on where the directory is, and the directory would move: change it, or \(staying)"
+    }
+
+    func linkObstacles() throws -> [String] {
+        let spaces = try PostgresFiles.names(in: old.data("pg_tblspc"), as: "pg_tblspc").map {
+            "pg_tblspc/\($0)"
+        }
+        return (PostgresFiles.directories + spaces).compactMap { name in
+            guard let target = Files.target(of: old.data(name)) else { return nil }
+            guard Files.isDirectory(old.data(name)) else {
+                return "\(old.data(name)) is a link to \(target), which is not there: mount its disk"
+            }
+            return isBrokenByMove(target) ? obstacle("the link \(old.data(name)) to \(target)") : nil
+        }
+    }
+
+    /// A primary's data waits beside `data_directory` until its agent has bootstrapped a cluster.
+    ///
+    /// - Returns: where the data is now.
+    func move(isStandby: Bool) throws -> String {
+        let target = isStandby ? instance.dataDirectory : instance.adoptedDirectory
+        if Files.isSame(old.dataDirectory, target) { return target }
+        try Files.renameDurably(old.dataDirectory, to: target)
+        try Files.syncDirectory(Files.directory(of: old.dataDirectory))
+        return target
+    }
+}

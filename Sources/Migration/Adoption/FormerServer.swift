@@ -1,0 +1,171 @@
+internal import Glibc
+internal import Platform
+internal import Postgres
+
+/// The Postgres that runs on a directory that is to be adopted, or that ran there last.
+struct FormerServer {
+    /// The instance with the data directory at its present path.
+    let old: PostgresInstance
+    let postmaster: Postmaster?
+    /// A superuser's; nil when Postgres is stopped or lets none in.
+    private(set) var session: Session?
+    /// The settings on the postmaster's command line, which win over all files.
+    private(set) var options: [(name: String, value: String)] = []
+    /// The argument of `-D`, which may be a directory that holds only the configuration.
+    private var startDirectory: String?
+
+    private static let stopTimeout: Int64 = 600
+    private static let shortOptions = [
+        "-B": "shared_buffers", "-h": "listen_addresses", "-k": "unix_socket_directories",
+        "-N": "max_connections", "-p": "port", "-S": "work_mem",
+    ]
+    private static let switches = [
+        "-e": ("datestyle", "euro"), "-F": ("fsync", "off"), "-i": ("listen_addresses", "*"),
+        "-l": ("ssl", "on"),
+    ]
+
+    init(_ old: PostgresInstance, password: String?) throws {
+        self.old = old
+        postmaster = Postmaster.find(old)
+        if Files.exists(old.data("postmaster.opts")) {
+            try read(
+                String(
+                    decoding: try Files.readAll(old.data("postmaster.opts"), limit: 1 << 20), as: UTF8.self))
+        }
+        // That was an agent's start, before the data was released.
+        if options.contains(where: { $0.value.hasSuffix("/matriarch_hba.conf") }) { options = [] }
+        if postmaster != nil { session = logIn(password) }
+    }
+
+    /// The file has each argument in double quotes, and escapes nothing.
+    private mutating func read(_ text: String) throws {
+        let all = text.drop { $0 != "\"" }.dropFirst().dropLast(2)
+        var words = all.split(separator: "\" \"", omittingEmptySubsequences: false).map(String.init)[...]
+        while let word = words.popFirst(), !word.isEmpty {
+            if let (name, value) = Self.switches[word] {
+                options.append((name, value))
+                continue
+            }
+            let flag = String(word.prefix(2))
+            let argument = word.count > 2 ? String(word.dropFirst(2)) : words.popFirst() ?? ""
+            if flag == "-D" {
+                startDirectory = argument
+            } else if let name = Self.shortOptions[flag] {
+                options.append((name, argument))
+            } else if flag == "-c" || flag == "--", let equals = argument.firstIndex(of: "=") {
+                let name = argument[..<equals].lowercased().replacing("-", with: "_")
+                options.append((name, String(argument[equals...].dropFirst())))
+            } else {
+                throw PostgresError.refused(
+                    old.data("postmaster.opts"),
+                    "Postgres was started with the option \(flag), which can't be kept: start it once without"
+                )
+            }
+        }
+    }
+
+    // MARK: the configuration
+
+    /// Debian keeps the configuration apart from the data: `/etc/postgresql/15/main` for
+    /// `/var/lib/postgresql/15/main`.
+    private var debianDirectory: String {
+        "/etc/postgresql/" + old.dataDirectory.split(separator: "/").suffix(2).joined(separator: "/")
+    }
+
+    /// The directory of `-D`, if it holds a configuration and no data.
+    private var configurationDirectory: String? {
+        guard let path = startDirectory, path.hasPrefix("/"), !Files.exists(path + "/PG_VERSION") else {
+            return nil
+        }
+        return Files.exists(path + "/postgresql.conf") ? path : nil
+    }
+
+    /// The value of `config_file`.
+    func settingsFile() throws -> String {
+        if let path = try ask("show config_file").value { return path }
+        if let named = options.last(where: { $0.name == "config_file" })?.value {
+            // The directory may have been moved or copied since.
+            let inside = startDirectory.flatMap {
+                named.hasPrefix($0 + "/") ? named.dropFirst($0.count + 1) : nil
+            }
+            let places = (inside.map { [old.data(String($0))] } ?? []) + [named]
+            if let path = places.first(where: { $0.hasPrefix("/") && Files.exists($0) }) { return path }
+            throw PostgresError.refused(
+                old.data("postmaster.opts"),
+                "Postgres last ran with config_file = '\(named)', which is not found: put it back, or start "
+                    + "Postgres once with the right file")
+        }
+        let places = [configurationDirectory, old.dataDirectory, debianDirectory].compactMap { $0 }
+        guard let path = places.map({ $0 + "/postgresql.conf" }).first(where: Files.exists) else {
+            throw PostgresError.refused(
+                old.dataDirectory, "there is no postgresql.conf in it, and none in \(debianDirectory)")
+        }
+        return path
+    }
+
+    /// Where Postgres looks for pg_hba.conf and pg_ident.conf unless a setting names them.
+    var defaultDirectory: String { configurationDirectory ?? old.dataDirectory }
+
+    /// The value that Postgres would start with, in the setting's base unit.
+    func configured(_ name: String, by file: String) throws -> String {
+        let place = [("config_file", file), ("data_directory", old.dataDirectory)]
+        let given = options.filter { $0.name == name }.map { ($0.name, $0.value) }
+        let arguments = ["-C", name, "-D", defaultDirectory] + ManagedSettings.asArguments(given + place)
+        do { return String(try old.run("postgres", arguments, limit: 30).dropLast()) } catch {
+            throw PostgresError.refused(
+                "Postgres can't read \(file)", PostgresInstance.complaint(in: "\(error)"))
+        }
+    }
+
+    // MARK: while it runs
+
+    /// There are no rows without a session.
+    func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
+        try session?.query(statement, values, until: Deadline.after(.seconds(30))) ?? Session.Rows()
+    }
+
+    private func logIn(_ password: String?) -> Session? {
+        guard let file = PostmasterFile(in: old.dataDirectory), let port = file.port,
+            let directory = file.socketDirectory, let listen = file.listenAddress
+        else { return nil }
+        let socket = directory.isEmpty || directory.hasPrefix("/") ? directory : old.data(directory)
+        let address = ["*", "0.0.0.0"].contains(listen) ? "127.0.0.1" : listen
+        let given = ChildProcess.ownEnvironment
+        var users: [String] = []
+        for user in [given["PGUSER"], old.operatorRole].compactMap(\.self) + StoredSuperusers.names(in: old)
+        where !users.contains(user) {
+            users.append(user)
+        }
+        for host in [socket, address] where !host.isEmpty {
+            for user in users {
+                // Only a superuser may set these options.
+                var login = [
+                    "host": host, "port": port, "user": user, "application_name": "matriarch adopt",
+                    "gssencmode": "disable", "options": SessionOptions.superuser(on: old.version),
+                ]
+                login["password"] = given["PGPASSWORD"] ?? password
+                let deadline = Deadline.after(.seconds(10))
+                guard
+                    let session = try? Session.open(login, inOneOf: AgentDatabase.wellKnown, until: deadline),
+                    let directory = try? session.query("show data_directory", until: deadline).value
+                else { continue }
+                if Files.isSame(directory, old.dataDirectory) { return session }
+            }
+        }
+        return nil
+    }
+
+    /// A fast shutdown, at whose end the connected standbys have all WAL. The checkpoints leave it little to
+    /// write: the second one writes what clients changed during the first.
+    func stop() throws {
+        guard let postmaster, let handle = try ProcessHandle(postmaster.entry) else { return }
+        for _ in 1...2 { _ = try session?.query("checkpoint", until: Deadline.after(.seconds(3600))) }
+        try handle.signal(SIGINT)
+        guard handle.waitUntilGone(until: Deadline.after(.seconds(Self.stopTimeout))) else {
+            throw PostgresError.refused(
+                "stopping Postgres",
+                "process \(handle.pid) still runs after \(Self.stopTimeout) s: its server log says what it "
+                    + "waits for. Run adopt again when it has ended")
+        }
+    }
+}

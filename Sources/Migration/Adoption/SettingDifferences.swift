@@ -1,0 +1,185 @@
+internal import Platform
+internal import Postgres
+
+/// Works out which rows of `pg_settings` differ once an agent runs the adopted data.
+struct SettingDifferences {
+    private let settings: AdoptedSettings
+    private let terms: AdoptionTerms
+    private let isStandby: Bool
+    /// What the running server has from its files, its command line or by default.
+    private var running: [String: (value: String, isFromFile: Bool)] = [:]
+
+    private var instance: PostgresInstance { settings.place.instance }
+    private var assigned: [String: String] { settings.assigned }
+
+    private static let byAgent = "(set by the agent)"
+    /// The base units of the managed settings that have one.
+    private static let units = [
+        "wal_keep_size": "MB", "max_slot_wal_keep_size": "MB", "wal_retrieve_retry_interval": "ms",
+        "wal_sender_timeout": "ms", "wal_receiver_timeout": "ms", "wal_receiver_status_interval": "s",
+    ]
+    /// Postgres' defaults for the dropped settings, where they are not empty.
+    private static let defaults = [
+        "stats_temp_directory": "pg_stat_tmp", "recovery_target_inclusive": "on",
+        "recovery_target_action": "pause",
+    ]
+
+    init(_ settings: AdoptedSettings, _ terms: AdoptionTerms, isStandby: Bool) throws {
+        (self.settings, self.terms, self.isStandby) = (settings, terms, isStandby)
+        let question = """
+            select lower(name), reset_val, source = 'configuration file' from pg_settings
+            where source in ('default', 'configuration file', 'command line', 'environment variable')
+            """
+        for row in try settings.server.ask(question).cells {
+            running[row[0] ?? ""] = (row[1] ?? "", row[2] == "t")
+        }
+    }
+
+    private func now(_ name: String) throws -> String {
+        try running[name]?.value ?? settings.configured(name)
+    }
+
+    func all() throws -> [AdoptionReport.Difference] {
+        var after = try edited()
+        for name in AdoptedSettings.droppedKeys where assigned[name] != nil {
+            after[name] = Self.defaults[name] ?? ""
+        }
+        for name in AdoptedSettings.fileKeys { after[name] = settings.relocated(name) ?? after[name] }
+        after.merge(try managed()) { $1 }
+        after.merge(tls) { $1 }
+        return try after.sorted { $0.key < $1.key }.compactMap { name, value in
+            let (before, afterwards) = (Self.withUnit(try now(name), name), Self.withUnit(value, name))
+            if before == afterwards { return nil }
+            let isSecret = name.hasSuffix("_conninfo") || name.hasSuffix("_command")
+            let shown = [before, afterwards].map {
+                isSecret && !$0.isEmpty && $0 != Self.byAgent ? SecretSettings.placeholder : $0
+            }
+            return AdoptionReport.Difference(setting: name, now: shown[0], afterwards: shown[1])
+        }
+    }
+
+    private static func withUnit(_ value: String, _ name: String) -> String {
+        Int(value) ?? 0 > 0 ? value + (units[name] ?? "") : value
+    }
+
+    /// What the files say and the running server may not have read. Only the library that defines a name
+    /// with a dot can interpret its value.
+    private func edited() throws -> [String: String] {
+        var values: [String: String] = [:]
+        for (name, row) in running
+        where !name.contains(".") && assigned[name] != row.value && (row.isFromFile || assigned[name] != nil)
+        {
+            let value = try settings.configured(name)
+            // Postgres works these sizes out when it starts.
+            if !(name.hasSuffix("_buffers") && ["-1", "0"].contains(value)) { values[name] = value }
+        }
+        return values
+    }
+
+    private func managed() throws -> [String: String] {
+        var values = try ManagedSettings(instance: instance).foreseen(
+            lease: terms.lease, for: settings.place.old)
+        for name in values.keys where settings.kept.values[name] != nil {
+            values[name] = try settings.configured(name)
+        }
+        values["config_file"] = instance.data("postgresql.conf")
+        values["data_directory"] = instance.dataDirectory
+        for name in ["primary_conninfo", "primary_slot_name"] { values[name] = isStandby ? Self.byAgent : "" }
+        if terms.synchronousMode != "off" || isStandby { values["synchronous_standby_names"] = Self.byAgent }
+        if terms.synchronousMode != "off", try !["on", "remote_apply"].contains(now("synchronous_commit")) {
+            values["synchronous_commit"] = "on"
+        }
+        if try settings.configured("wal_level") == "minimal" { values["wal_level"] = "replica" }
+        let required = try isStandby ? ControlData.read(settings.place.old).required : [:]
+        var least = ["max_replication_slots": ManagedSettings.slots, "max_wal_senders": 0]
+        for name in least.keys { least[name] = settings.kept.number(name) ?? least[name] }
+        for (name, floor) in least.merging(required, uniquingKeysWith: max) {
+            values[name] = String(max(floor, try settings.number(name)))
+        }
+        return values
+    }
+
+    /// The settings of `TLSPlan`.
+    private var tls: [String: String] {
+        guard terms.wantsTLS else { return instance.replicationTLS?.settings ?? [:] }
+        let files = TLSFiles(instance)
+        var values = ["ssl": "on", "ssl_ca_file": files.trusted]
+        for (name, usual) in [("ssl_cert_file", "server.crt"), ("ssl_key_file", "server.key")] {
+            let own = settings.relocated(name) ?? assigned[name] ?? usual
+            values[name] = !hasOwnCertificate ? files.server : own.hasPrefix("/") ? own : instance.data(own)
+        }
+        return values
+    }
+
+    private var hasOwnCertificate: Bool {
+        let old = settings.place.old
+        guard let path = assigned["ssl_cert_file"], !path.isEmpty else {
+            return OperatorTLS.isTrue(assigned["ssl"]) && Files.exists(old.data("server.crt"))
+        }
+        return !path.contains("ssl-cert-snakeoil")
+            && Files.exists(path.hasPrefix("/") ? path : old.data(path))
+    }
+
+    // MARK: what they mean
+
+    func notes() throws -> [String] {
+        var notes = try portNotes() + fileNotes()
+        notes.append("shared_memory_size and its like follow from the settings above")
+        if settings.kept.values["max_slot_wal_keep_size"] == nil {
+            notes.append(
+                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL: to keep another "
+                    + "limit, or none (-1), set it before you adopt")
+        }
+        if try now("archive_mode") != "off" {
+            notes.append(
+                "archiving goes on from whichever member is the primary: each needs the command and "
+                    + "the archive"
+            )
+        }
+        if let names = assigned["synchronous_standby_names"], !names.isEmpty {
+            notes.append(
+                "commits wait for standbys now (\(names)); \(Self.waiting(in: terms.synchronousMode))")
+        }
+        return notes
+    }
+
+    private static func waiting(in mode: String) -> String {
+        let strict = "; quorum_strict is the mode in which they always wait"
+        return "with synchronous_mode = \(mode) "
+            + ([
+                "off": "they will not" + strict,
+                "auto": "they will once three members are valid, and go on without a standby that is lost"
+                    + strict,
+                "quorum": "they will once a standby is a member, and go on without one that is lost" + strict,
+            ][mode] ?? "they wait only for standbys that are members")
+    }
+
+    private func portNotes() throws -> [String] {
+        var notes = ["Postgres listens on port \(instance.port); it had \(try now("port"))"]
+        if terms.proxyPort != 0 {
+            notes[0] += ". Port \(terms.proxyPort) is the proxy, which leads to the primary from every node"
+        }
+        if try !["*", instance.listenAddresses].contains(now("listen_addresses")) {
+            notes.append(
+                "clients may come from networks that could not reach Postgres before: only the access rules "
+                    + "and listen_address keep them out")
+        }
+        if terms.proxySocketDirectory == nil {
+            notes.append(
+                "the unix socket is in \(instance.socketDirectory); for one at the old place that "
+                    + "leads to the primary, set proxy_socket_directory")
+        }
+        return notes
+    }
+
+    private func fileNotes() -> [String] {
+        let outside = AdoptedSettings.fileKeys.sorted().compactMap { name -> String? in
+            guard let path = settings.relocated(name) ?? assigned[name], path.hasPrefix("/"),
+                !path.hasPrefix(instance.dataDirectory + "/"), !path.contains("ssl-cert-snakeoil")
+            else { return nil }
+            return "\(path) (\(name))"
+        }
+        return outside.isEmpty
+            ? [] : ["every member needs these, and no clone copies them: " + outside.joined(separator: ", ")]
+    }
+}

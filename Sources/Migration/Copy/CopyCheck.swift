@@ -1,0 +1,113 @@
+internal import Consensus
+internal import Platform
+internal import Postgres
+internal import Supervision
+
+/// Finds out whether a copy is complete, and whether it shares files with another data directory.
+struct CopyCheck {
+    let copy: PostgresInstance
+    let doing: String
+
+    private var directory: String { copy.dataDirectory }
+
+    func checkWhole() throws {
+        let marks = [RewindTarget.name, "matriarch.new_wal", "matriarch.old_wal"].map(copy.data)
+        if let mark = ([copy.tornMarker] + marks).first(where: Files.exists) {
+            throw refusal(
+                "it was copied during a clone, a rewind or a move of its WAL (\(mark) is there): "
+                    + "adopt another copy")
+        }
+        for subpath in try subpaths() where !Files.isDirectory(copy.data(subpath)) {
+            guard let target = Files.target(of: copy.data(subpath)) else { continue }
+            throw refusal(
+                "\(subpath) is a link to \(target), which is not there: put the copy of that directory "
+                    + "there, or let the link lead to it")
+        }
+        for subpath in ["base", "global", "pg_xact", "pg_wal"]
+        where try PostgresFiles.names(in: copy.data(subpath), as: subpath).isEmpty {
+            throw refusal(
+                "\(subpath) is missing or empty, so the copy is incomplete: copy all disks of the member "
+                    + "at one instant, while it neither clones nor rewinds")
+        }
+        if Files.exists(copy.data("backup_label")), Files.size(of: copy.data("tablespace_map")) ?? 0 > 0 {
+            throw refusal(
+                "its tablespace_map names the origin's directories: let the links in pg_tblspc lead to the "
+                    + "copies of the tablespaces, and remove that file")
+        }
+    }
+
+    /// Refuses a copy in which Postgres runs, or through which it would write into another's files.
+    func checkApart() throws {
+        let servers = try Self.servers()
+        if let own = servers.first(where: { Files.isSame($0.directory, directory) }) {
+            throw refusal("Postgres runs in it (process \(own.pid)): stop it first")
+        }
+        let own = try subpaths() + ["global/pg_control"]
+        let others = Set(servers.map(\.directory) + namedOrigins()).filter { !Files.isSame($0, directory) }
+        for other in others.sorted() {
+            if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
+                throw refusal(
+                    "\(shared) leads to files that the data directory \(other) uses: copy them too, and "
+                        + "let \(copy.data(shared)) lead to the copy")
+            }
+        }
+        let used = others.flatMap(Tablespace.linked).map(\.path)
+        guard !used.isEmpty else { return }
+        for path in try tablespacesInWAL() where used.contains(where: { Files.isSame($0, path) }) {
+            throw refusal(
+                "its WAL creates the tablespace \(path), which another data directory on this machine "
+                    + "uses: adopt it on another machine, or take a copy after the next checkpoint")
+        }
+    }
+
+    private func refusal(_ text: String) -> PostgresError { .refused(doing, text) }
+
+    /// The directories that may be links.
+    private func subpaths() throws -> [String] {
+        try PostgresFiles.directories
+            + ["base", "pg_tblspc"].flatMap { parent in
+                try PostgresFiles.names(in: copy.data(parent), as: parent).map { "\(parent)/\($0)" }
+            }
+    }
+
+    /// The processes of Postgres on this machine that this user may look at.
+    private static func servers() throws(SystemError) -> [(pid: Int32, directory: String)] {
+        try Files.list("/proc").compactMap { name in
+            guard let pid = Int32(name), ProcessTable.entry(pid)?.command == "postgres" else { return nil }
+            return Files.target(of: "/proc/\(pid)/cwd").map { (pid, $0) }
+        }
+    }
+
+    /// Where the copy says that it once was. The origin may be stopped, and still be there.
+    private func namedOrigins() -> [String] {
+        func text(_ name: String) -> String { (try? Files.readText(copy.data(name))) ?? "" }
+        let places = [
+            text("postmaster.opts").firstMatch(of: #/"-D" "([^"]+)"/#)?.1,
+            PostmasterFile(in: directory)?.dataDirectory?[...],
+            text("pg_wal/matriarch.owner").split(separator: "\n").first,
+        ]
+        return places.compactMap { $0.map(String.init) }
+    }
+
+    /// Replay of CREATE TABLESPACE sets the link to the origin's path, wherever it led before.
+    private func tablespacesInWAL() throws -> [String] {
+        let text = try copy.run("pg_controldata", ["-D", directory], limit: 10)
+        let control = try ControlData(parsing: text)
+        guard control.state != .shutDown,
+            let redo = text.firstMatch(of: #/REDO location: +(\S+)/#).flatMap({ LSN(String($0.1)) })
+        else { return [] }
+        let (wal, size) = (WALDirectory(directory), control.segmentBytes)
+        let segments = try Files.list(wal.path).sorted().compactMap { name in
+            WALNames.segment(name, segmentBytes: size).map { (name: name, place: $0) }
+        }.filter { $0.place.number >= redo.bytes / size }
+        return try Dictionary(grouping: segments, by: \.place.timeline).values.flatMap { files in
+            let start = max(redo, LSN(files[0].place.number * size))
+            let range = [files[0].name, files[files.count - 1].name]
+            // It fails where the WAL ends.
+            let (_, output, _) = try ChildProcess.run(
+                copy.program("pg_waldump"), ["-p", wal.path, "-r", "Tablespace", "-s", "\(start)"] + range,
+                environment: PostgresInstance.plainEnvironment, until: .max)
+            return output.matches(of: #/desc: CREATE \d+ "(.*)"/#).map { String($0.1) }
+        }
+    }
+}

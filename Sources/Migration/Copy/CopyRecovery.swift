@@ -1,0 +1,53 @@
+internal import Platform
+internal import Postgres
+
+/// Replays all WAL that a copy holds, ends its recovery, and disables its logical subscriptions, in
+/// single-user mode.
+struct CopyRecovery {
+    let copy: PostgresInstance
+    let doing: String
+
+    /// Without its slot's name a subscription can be dropped, and the origin keeps that slot.
+    private static let statements = """
+        update pg_catalog.pg_subscription set subenabled = false, subslotname = null
+        select string_agg(format('%I', subname), ', ') as subscriptions from pg_catalog.pg_subscription
+        select string_agg(format('%L', gid), ', ') as prepared from pg_catalog.pg_prepared_xacts
+        """
+
+    /// - Returns: sentences for the operator.
+    func run() throws -> [String] {
+        let control = try ControlData.read(copy)
+        _ = try WALDirectory(copy.dataDirectory).sanitize(for: control, limit: nil)
+        // Crash recovery would not follow a standby's WAL into a newer timeline.
+        if control.wasRecovering { try Files.replaceDurably(copy.data("recovery.signal"), []) }
+        let (isSuccess, output, error) = try PrivateServer.runAlone(copy, Self.statements, settings(control))
+        guard isSuccess, try ControlData.read(copy).state == .shutDown else {
+            let said = copy.cause(ofFailed: "postgres", saying: error)
+            throw PostgresError.refused(
+                doing,
+                "Postgres can't recover it: \(said). A copy must hold the data and the WAL of one instant")
+        }
+        return Self.notes(from: output)
+    }
+
+    private func settings(_ control: ControlData) -> PrivateServer.Settings {
+        let prepared = control.required["max_prepared_transactions"] ?? 0
+        return PrivateServer.noRecoveryTarget + [
+            ("data_directory", copy.dataDirectory), ("recovery_target_timeline", "latest"),
+            // Archive recovery demands a command, and reads pg_wal when that fails.
+            ("restore_command", "false"), ("recovery_min_apply_delay", "0"), ("archive_mode", "off"),
+            ("hot_standby", "off"), ("max_prepared_transactions", String(prepared)), ("fsync", "on"),
+            ("session_preload_libraries", ""), ("statement_timeout", "0"), ("exit_on_error", "on"),
+            ("log_line_prefix", ""), ("log_checkpoints", "off"),
+        ]
+    }
+
+    private static func notes(from output: String) -> [String] {
+        output.matches(of: #/(subscriptions|prepared) = "(.*)"\t/#).map { match in
+            match.1 == "prepared"
+                ? "these prepared transactions wait for COMMIT PREPARED or ROLLBACK PREPARED: \(match.2)"
+                : "these logical subscriptions are disabled and have no slot, since the origin uses "
+                    + "their slots: \(match.2)"
+        }
+    }
+}

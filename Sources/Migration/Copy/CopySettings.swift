@@ -1,0 +1,131 @@
+internal import Config
+internal import Platform
+package import Postgres
+package import Supervision
+
+/// Takes out of a copy's configuration all that leads to its origin, and keeps the rest.
+package struct CopySettings {
+    let copy: PostgresInstance
+
+    package init(copy: PostgresInstance) { self.copy = copy }
+
+    /// With these Postgres would use the origin's archive, primary or slots, or would not replay all WAL.
+    private static let originKeys: Set<String> = [
+        "archive_mode", "archive_command", "archive_library", "archive_cleanup_command", "restore_command",
+        "recovery_end_command", "primary_conninfo", "primary_slot_name", "synchronized_standby_slots",
+        "recovery_min_apply_delay", "recovery_target", "recovery_target_name", "recovery_target_time",
+        "recovery_target_xid", "recovery_target_lsn", "recovery_target_inclusive", "recovery_target_action",
+        "recovery_target_timeline",
+    ]
+    private static let agentFiles = [
+        ClusterSettingsFile.name, ClusterSettingsFile.provenName, "matriarch_upstream.conf",
+        SlotRecord.fileName, SettingOverrides.fileName, "matriarch_ident.conf", "matriarch_hba.conf",
+        ManagedSettings.fileName,
+    ]
+
+    private var main: String { copy.data("postgresql.conf") }
+    private var automatic: String { copy.data("postgresql.auto.conf") }
+    private var shared: String { copy.data(ClusterSettingsFile.name) }
+
+    /// What `detach` will do. No value is named, because values may hold passwords.
+    func notes() throws -> [String] {
+        var notes: [String] = []
+        let kept = try keys(in: shared).filter { !Self.originKeys.contains($0) }
+        if !kept.isEmpty {
+            notes.append(
+                "the origin's cluster-wide settings are kept in postgresql.conf: "
+                    + kept.joined(separator: ", "))
+        }
+        let removed = Set(try [main, automatic, shared].flatMap(keys)).intersection(Self.originKeys)
+        if !removed.isEmpty {
+            notes.append("these settings are not taken over: " + removed.sorted().joined(separator: ", "))
+        }
+        if try rules() != nil {
+            notes.append("the origin's access rules stay in force: see `matriarch access show`")
+        }
+        return notes
+    }
+
+    /// Files are replaced and never written through a link, which may lead to the origin's.
+    func detach() throws {
+        if let rules = try rules() {
+            for (file, lines) in zip(
+                PostgresInstance.adoptedAccessFiles(in: copy.dataDirectory), [rules, try maps()])
+            {
+                let plain = lines.map { $0.replacing(#/  # line \d+$/#, with: "") }
+                try Files.replaceDurably(file, Array(AccessRules.text(plain).utf8))
+            }
+            // Scripts for release 0.3 give these to `access set`.
+            for (name, lines) in [("origin_hba.conf", rules), ("origin_ident.conf", try maps())] {
+                try Files.replaceDurably(copy.data(name), Array(AccessRules.text(lines).utf8))
+            }
+        }
+        if Files.exists(automatic) {
+            try Files.replaceDurably(automatic, try Self.text(of: [automatic], without: Self.originKeys))
+        }
+        let text = try Self.text(of: [main, shared].filter(Files.exists), without: Self.originKeys)
+        let dropped = ["# Written by matriarchd", "include '\(ManagedSettings.fileName)'"]
+        let lines = text.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+            .filter { line in !dropped.contains { line.starts(with: $0.utf8) } }
+        try Files.replaceDurably(main, Array(lines.joined(separator: "\n".utf8)) + Array(ending.utf8))
+        for name in Self.agentFiles { try Files.removeDurably(copy.data(name)) }
+    }
+
+    /// Puts newer rules in the place of those that the copy was taken with.
+    package func replaceRules(by access: AccessPolicy?) throws {
+        let rules = access.map { AccessRules.text([AccessRules.rulesHeading]) + $0.rules }
+        try Files.replaceDurably(AccessRules.hbaFile(copy), Array((rules ?? "").utf8))
+        try Files.replaceDurably(AccessRules.identFile(copy), Array((access?.ident ?? "").utf8))
+    }
+
+    func dropPaths() throws {
+        try Files.replaceDurably(main, try Self.text(of: [main], without: AdoptedSettings.pathKeys))
+    }
+
+    /// Lines that set one of the keys become comments.
+    private static func text(of files: [String], without keys: Set<String>) throws -> [UInt8] {
+        SettingLine.text(of: try files.flatMap { try SettingLine.all(in: $0) }.commentingOut(keys))
+    }
+
+    /// These lines come last, so they also win over the files that postgresql.conf includes.
+    private var ending: String {
+        let empty =
+            ["archive_cleanup_command", "recovery_end_command"]
+            + (copy.version.major >= 15 ? ["archive_library"] : [])
+        return AccessRules.text(
+            [
+                "# This data is a copy, which must not use the archive of its origin.", "archive_mode = on",
+                "archive_command = '\(ArchiveSettings.idleCommand)'",
+            ] + empty.map { "\($0) = ''" })
+    }
+
+    private func lines(of path: String) throws(SystemError) -> [String] {
+        guard Files.exists(path) else { return [] }
+        return String(decoding: try Files.readAll(path, limit: 16 << 20), as: UTF8.self)
+            .split(whereSeparator: \.isNewline).map(String.init)
+    }
+
+    /// The keys that a file sets, but for those that say that nothing is archived.
+    private func keys(in path: String) throws(SystemError) -> [String] {
+        try lines(of: path).compactMap { line in
+            let words = line.split { " \t=".contains($0) }
+            guard let key = words.first?.lowercased(), !key.hasPrefix("#"), key != "archive_mode" else {
+                return nil
+            }
+            let isIdle = words.count == 2 && ["''", "'\(ArchiveSettings.idleCommand)'"].contains(words[1])
+            return isIdle && Self.originKeys.contains(key) ? nil : key
+        }
+    }
+
+    /// The operator's part of the agent's pg_hba; nil where the origin had no rules.
+    private func rules() throws(SystemError) -> [String]? {
+        let all = try lines(of: AccessRules.hbaFile(copy))
+        return all.firstIndex(of: AccessRules.rulesHeading).map { Array(all[($0 + 1)...]) }
+    }
+
+    private func maps() throws(SystemError) -> [String] {
+        try lines(of: AccessRules.identFile(copy)).filter { line in
+            !line.hasPrefix("#") && !AccessRules.ownMaps.contains { line.hasPrefix($0 + " ") }
+        }
+    }
+}

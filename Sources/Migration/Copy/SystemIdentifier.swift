@@ -1,0 +1,57 @@
+internal import Glibc
+internal import Platform
+internal import Postgres
+
+/// Gives a cleanly stopped data directory a new system identifier, as pg_createsubscriber does. Postgres,
+/// pgBackRest and the agents then refuse to mix its WAL with the origin's.
+struct SystemIdentifier {
+    private let instance: PostgresInstance
+
+    init(_ instance: PostgresInstance) { self.instance = instance }
+
+    private var controlFile: String { instance.data("global/pg_control") }
+    private var marker: String { instance.data("matriarch.renaming") }
+
+    /// Whether the control file and the WAL may disagree, so that Postgres can't start before `replace`.
+    var isBeingReplaced: Bool { Files.exists(marker) }
+
+    /// - Returns: the new identifier.
+    func replace() throws -> UInt64 {
+        let identifier = Self.fresh()
+        guard let bytes = Self.control(try Files.readAll(controlFile, limit: 1 << 16), with: identifier)
+        else {
+            throw PostgresError.refused(controlFile, "its checksum is wrong: adopt another copy")
+        }
+        try Files.replaceDurably(marker, [])
+        try Files.replaceDurably(controlFile, bytes, mode: try Files.mode(of: controlFile))
+        // Each segment names the identifier too. After a clean stop none of them is needed.
+        _ = try instance.run("pg_resetwal", ["-D", instance.dataDirectory], limit: 3600)
+        try Files.syncDirectory(instance.data("pg_wal"))
+        try Files.removeDurably(marker)
+        return identifier
+    }
+
+    /// Seconds, microseconds and process ID, as initdb composes it (xlog.c: BootStrapXLOG).
+    private static func fresh() -> UInt64 {
+        var now = timeval()
+        gettimeofday(&now, nil)
+        return UInt64(now.tv_sec) << 32 | UInt64(now.tv_usec) << 12 | UInt64(getpid() & 0xFFF)
+    }
+
+    /// In every version the identifier is the first field, and the last is the CRC of all before it
+    /// (pg_control.h). Only the length differs, so the CRC is searched for.
+    ///
+    /// - Returns: nil when no CRC fits.
+    private static func control(_ old: [UInt8], with identifier: UInt64) -> [UInt8]? {
+        func checksum(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
+            withUnsafeBytes(of: CRC32C.checksum(bytes), Array.init)
+        }
+        let places = stride(from: 16, through: min(old.count, 512) - 4, by: 4)
+        guard let place = places.first(where: { checksum(old[..<$0])[...] == old[$0..<$0 + 4] }) else {
+            return nil
+        }
+        var new = withUnsafeBytes(of: identifier, Array.init) + old[8...]
+        new.replaceSubrange(place..<place + 4, with: checksum(new[..<place]))
+        return new
+    }
+}

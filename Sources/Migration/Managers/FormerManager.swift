@@ -1,0 +1,169 @@
+internal import Platform
+internal import Postgres
+
+/// What Patroni or repmgr has to do with a data directory that is adopted.
+struct FormerManager {
+    /// The instance with the data directory at its present path.
+    let old: PostgresInstance
+    /// Who was connected when this value was made; nil if Postgres was stopped or refused the login.
+    private let sessions: ManagerSessions?
+    private let loadsRepmgr: Bool
+    /// Those that have left traces in the directory.
+    private let managers: [Manager]
+    private let patroni: PatroniState?
+
+    /// Make it while Postgres still runs, and keep it for `tidy`: only sessions tell the slot of a Patroni
+    /// member from that of a user for certain.
+    ///
+    /// - Parameter assigned: what the old settings files say.
+    init(old: PostgresInstance, session: Session?, assigned: [String: String]) throws {
+        self.old = old
+        sessions = try session.map(ManagerSessions.init)
+        loadsRepmgr = ManagerSettings.loadsRepmgr(assigned)
+        patroni = try PatroniState(old)
+        let hasRepmgr =
+            try loadsRepmgr || assigned["primary_slot_name"]?.hasPrefix("repmgr_slot_") == true
+            || SlotFiles(instance: old).present().contains(where: Self.isRepmgrSlot)
+        managers = (patroni == nil ? [] : [.patroni]) + (hasRepmgr ? [.repmgr] : [])
+    }
+
+    /// Changes nothing, and works whether Postgres runs or not.
+    ///
+    /// - Returns: why the directory can't be adopted now, each with its remedy.
+    func obstacles() throws -> [String] {
+        let processes = try ManagerProcess.all(managing: old.dataDirectory, suspected: managers)
+        if !processes.isEmpty { return processes.map(\.obstacle) }
+        if let sessions, !sessions.managers.isEmpty {
+            return sessions.managers.map { manager, client in
+                "\(manager.daemon) has a session in this Postgres, from \(client): \(manager.remedy)"
+            }
+        }
+        // A Patroni that is not paused stops its Postgres when it ends, so a standby that runs has one.
+        guard let patroni, !patroni.isPaused, !isStandby, Postmaster.find(old) != nil,
+            sessions?.hasStandbys != false
+        else { return [] }
+        return [
+            "Patroni is not paused, and would promote a standby on another machine: start Patroni here "
+                + "again, then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres "
+                + "yourself first"
+        ]
+    }
+
+    /// Changes nothing, and works whether Postgres runs or not.
+    ///
+    /// - Returns: what `tidy` will do, and warnings, in sentences for the operator.
+    func leftovers() throws -> [String] { managers.isEmpty ? [] : try plans() + warnings() }
+
+    /// Postgres is stopped, and all its settings are in the data directory's postgresql.conf and auto.conf.
+    func tidy() throws {
+        if managers.isEmpty { return }
+        let slots = try slots()
+        if isStandby {
+            for name in slots.members + slots.copies { try FormerSlots(instance: old).remove(name) }
+        } else {
+            try FormerSlots(instance: old).mark(slots.members, certain: slots.certain)
+        }
+        try ManagerSettings.tidy(old)
+    }
+
+    /// Moves Patroni's files to the originals of the adoption. That comes last: until the adoption is
+    /// complete, the old postgresql.conf may be read again, and it includes one of them.
+    static func setFilesAside(in old: PostgresInstance) throws {
+        let first = old.data(OriginalFiles.name)
+        guard Files.isDirectory(first), let patroni = try PatroniState(old) else { return }
+        let newest = (2...).lazy.map { "\(first).\($0)" }.prefix(while: Files.exists).reduce(first) { $1 }
+        for name in patroni.files { try Files.renameDurably(old.data(name), to: "\(newest)/\(name)") }
+        try Files.syncDirectory(old.dataDirectory)
+    }
+
+    private var isStandby: Bool { Files.exists(old.standbySignal) }
+
+    // MARK: slots
+
+    private struct Slots {
+        /// The physical slots of the manager's standbys.
+        var members: [String] = []
+        /// Those of `members` that can't be a user's, with the names of their standbys.
+        var certain: [String: String] = [:]
+        /// On a standby, Patroni's copies of logical slots.
+        var copies: [String] = []
+        /// Patroni's permanent slots.
+        var permanent: [String] = []
+    }
+
+    private static func isRepmgrSlot(_ slot: SlotState) -> Bool {
+        !slot.isLogical && slot.name.wholeMatch(of: /repmgr_slot_[0-9]+/) != nil
+    }
+
+    private func slots() throws -> Slots {
+        var found = Slots()
+        for slot in try SlotFiles(instance: old).present().sorted(by: { $0.name < $1.name }) {
+            let reader = sessions?.readers[slot.name].map(PatroniState.slotName)
+            if patroni?.permanentSlots.contains(slot.name) == true {
+                if isStandby, slot.isLogical {
+                    found.copies.append(slot.name)
+                } else {
+                    found.permanent.append(slot.name)
+                }
+            } else if Self.isRepmgrSlot(slot) {
+                found.members.append(slot.name)
+                found.certain[slot.name] = reader ?? slot.name
+            } else if patroni?.mayBeOfMember(slot) == true, reader == nil || reader == slot.name {
+                found.members.append(slot.name)
+                found.certain[slot.name] = reader
+            }
+        }
+        return found
+    }
+
+    // MARK: sentences
+
+    private func plans() throws -> [String] {
+        let slots = try slots()
+        let (certain, others) = (
+            slots.members.filter { isStandby || slots.certain[$0] != nil },
+            slots.members.filter { !isStandby && slots.certain[$0] == nil }
+        )
+        let fate = isStandby ? "are dropped" : "stay until those standbys are members, and are then dropped"
+        let lists: [(String, [String])] = [
+            ("the slots of the former manager's standbys \(fate)", certain),
+            ("slots that may be of Patroni's members stay until a member of that name has joined", others),
+            (
+                "Patroni's copies of logical slots are dropped, and copied anew from the primary",
+                slots.copies
+            ),
+            (
+                "Patroni's permanent slots stay; drop those that nothing reads, or they keep WAL",
+                slots.permanent
+            ),
+            ("taken out of shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
+            ("Patroni's files go to \(OriginalFiles.name)", patroni?.files ?? []),
+        ]
+        return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }
+    }
+
+    private func warnings() throws -> [String] {
+        var warnings: [String] = []
+        if patroni?.isPaused == false, !isStandby {
+            warnings.append(
+                "WARNING: Patroni was not paused. If it runs on another machine, it promotes a standby when "
+                    + "this Postgres is stopped, or has done so. Before you start matriarchd, make sure that "
+                    + "no Patroni runs and that no other server is a primary")
+        }
+        if managers.contains(.repmgr), !isStandby, sessions == nil {
+            warnings.append(
+                "WARNING: without a session in this Postgres, a repmgrd on another machine can't be seen. It "
+                    + "promotes a standby when this Postgres is stopped, or has done so. Before you start "
+                    + "matriarchd, make sure that no repmgrd runs and that no other server is a primary")
+        }
+        if managers.contains(.repmgr), !isStandby {
+            warnings.append(
+                "repmgr's extension, database and role stay. When all standbys are members, drop them: "
+                    + "`matriarch doctor` has the commands, usually: drop database repmgr; drop role repmgr")
+        }
+        return warnings
+            + (try managers.flatMap { try $0.enabledUnits() }).map {
+                "WARNING: \($0) starts at the next boot. If it is for this data: systemctl disable \($0)"
+            }
+    }
+}

@@ -1,0 +1,104 @@
+internal import Platform
+internal import Postgres
+
+/// A running Patroni or repmgrd on this machine, and the data directory that its configuration names.
+struct ManagerProcess {
+    let manager: Manager
+    let pid: Int32
+    private let arguments: [String]
+
+    private static let mostBytes = 1 << 20
+
+    /// - Parameter suspected: a process of these counts also when its data directory can't be found out, if
+    ///   it runs as the owner of this one and in no other container.
+    static func all(managing directory: String, suspected: [Manager]) throws -> [ManagerProcess] {
+        let owner = try Files.owner(of: directory).uid
+        let found = try Files.list("/proc").compactMap { Int32($0) }.sorted().compactMap(ManagerProcess.init)
+        let managing = found.filter { process in
+            guard let named = process.dataDirectory else {
+                return suspected.contains(process.manager) && ProcessTable.entry(process.pid)?.uid == owner
+                    && !process.hasOtherNetwork
+            }
+            return Files.isSame(process.reachable(named), directory)
+        }
+        // Patroni forks for some of its work.
+        return managing.filter { process in
+            !managing.contains { $0.pid == ProcessTable.entry(process.pid)?.parent }
+        }
+    }
+
+    private init?(pid: Int32) {
+        guard var words = ProcessTable.arguments(pid)?[...] else { return nil }
+        func name(_ path: String?) -> Substring { path?.split(separator: "/").last ?? "" }
+        // The interpreter's options come before the script, or before the module of `-m`.
+        if name(words.first).hasPrefix("python") { words = words.dropFirst().drop { $0.hasPrefix("-") } }
+        let program = name(words.first)
+        guard
+            let manager = Manager.allCases.first(where: {
+                program == $0.program || program == $0.program + ".py"
+            })
+        else { return nil }
+        (self.manager, self.pid, arguments) = (manager, pid, Array(words.dropFirst()))
+    }
+
+    var obstacle: String {
+        let what = dataDirectory == nil ? "may manage it: its configuration does not say" : "manages it"
+        return "\(manager.daemon) (process \(pid)) \(what). Also a paused one must end: \(manager.remedy)"
+    }
+
+    private var hasOtherNetwork: Bool {
+        let theirs = "/proc/\(pid)/ns/net"
+        return Files.size(of: theirs) != nil && !Files.isSame(theirs, "/proc/self/ns/net")
+    }
+
+    /// Nil when the configuration can't be read, or has no plain path.
+    private var dataDirectory: String? {
+        let named = manager == .patroni ? patroniDirectory : repmgrDirectory
+        return named.flatMap { Files.exists(reachable($0)) || $0.hasPrefix("/") ? $0 : nil }
+    }
+
+    /// The environment wins over the files, and a later file of a directory over an earlier one.
+    private var patroniDirectory: String? {
+        if let named = variable("PATRONI_POSTGRESQL_DATA_DIR") { return named }
+        var texts = [variable("PATRONI_CONFIGURATION")]
+        if let path = arguments.last.map(reachable), Files.exists(path) {
+            let names = (try? Files.list(path))?.filter { $0.hasSuffix(".yml") || $0.hasSuffix(".yaml") }
+            texts = (names?.sorted().map { "\(path)/\($0)" } ?? [path]).map(Self.text)
+        }
+        let setting = #/(?m)^[^#\n]*?\bdata_dir["']?[ \t]*:[ \t]*(?:"([^"\\\n]*)"|'([^'\n]*)'|([^\n,}]*))/#
+        // Patroni's own Raft has a `data_dir` too, which holds no database.
+        let named = texts.compactMap { $0 }.flatMap { $0.matches(of: setting) }.map { match in
+            String(match.1 ?? match.2 ?? (match.3 ?? "").replacing(/\s+(#.*)?$/, with: ""))
+        }
+        return named.last { Files.exists(reachable($0) + "/PG_VERSION") }
+            ?? (named.allSatisfy { $0.hasPrefix("/") } ? named.last : nil)
+    }
+
+    private var repmgrDirectory: String? {
+        var paths = ["repmgr.conf", "/etc/repmgr.conf"]
+        for (word, next) in zip(arguments, arguments.dropFirst() + [""]) {
+            guard let match = word.wholeMatch(of: /(?:-f|--config-file=?)(.*)/) else { continue }
+            paths = [match.1.isEmpty ? next : String(match.1)]
+        }
+        let setting = #/(?m)^[ \t]*data_directory[ \t]*=?[ \t]*(?:'([^'\\\n]*)'(?!')|([^\s#']+))/#
+        let text = paths.map(reachable).first(where: Files.exists).flatMap(Self.text)
+        return text?.matches(of: setting).last.map { String($0.1 ?? $0.2 ?? "") }
+    }
+
+    /// A path of that process as one of ours. It may have another root and another working directory.
+    private func reachable(_ path: String) -> String {
+        guard path.hasPrefix("/") else { return "/proc/\(pid)/cwd/\(path)" }
+        return Files.isDirectory("/proc/\(pid)/root") ? "/proc/\(pid)/root\(path)" : path
+    }
+
+    private func variable(_ name: String) -> String? {
+        let all = Self.text("/proc/\(pid)/environ")?.split(separator: "\0")
+        return all?.first { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
+    }
+
+    private static func text(_ path: String) -> String? {
+        (try? Files.readAll(path, limit: mostBytes)).map { bytes in
+            String(decoding: bytes.filter { $0 != UInt8(ascii: "\r") }, as: UTF8.self)
+        }
+    }
+}

@@ -1,0 +1,119 @@
+internal import Consensus
+internal import Glibc
+internal import Platform
+internal import Postgres
+public import Supervision
+
+/// Judges the release of one member whose cluster has not agreed to it. Only a primary can do harm.
+public struct ReleaseByHand {
+    private let member: ReleasedMember
+    private let state: DurableState
+
+    private static let patience = Duration.seconds(3)
+    private static let doing = "this data would start as a primary"
+
+    public init(_ member: ReleasedMember, _ state: DurableState) {
+        (self.member, self.state) = (member, state)
+    }
+
+    /// - Returns: warnings for the operator, who must agree to them.
+    /// - Throws: when there might be two primaries afterwards, or the data is incomplete.
+    public func check() throws -> [String] {
+        guard state.data.state != .cloning, state.data.state != .rewinding else {
+            throw PostgresError.refused(
+                "the data is incomplete", "a clone or a rewind was interrupted: start matriarchd to finish it"
+            )
+        }
+        if Files.exists(member.instance.standbySignal) {
+            return ["The cluster has not agreed to this. Only this node is released, and it stays a standby"]
+        }
+        // The others may have committed what this member only accepted.
+        for document in [member.document, newest] where document.primaryMember?.name != member.name {
+            throw PostgresError.refused(
+                Self.doing,
+                "the last primary that this node knows is \(document.primaryMember?.name ?? "none"): start "
+                    + "matriarchd so that it rejoins, or create standby.signal in the data directory")
+        }
+        let others = member.document.members.filter { $0.id.name != member.name }
+        let unseen = try others.filter { try !isProvenStandby($0) && $0.kind == .data }.map(\.id.name)
+        guard !unseen.isEmpty else { return [] }
+        let names = unseen.joined(separator: ", ")
+        if let signOfSuccessor {
+            throw PostgresError.refused(
+                Self.doing,
+                "\(signOfSuccessor). Release \(names) first, and start Postgres there: if none is a primary, "
+                    + "run this again. Otherwise create standby.signal in the data directory first")
+        }
+        return [
+            "WARNING: this node was the primary when its agent last ran, and nothing answers on \(names). If "
+                + "another member was promoted since, or runs where this node can't reach it, there will be "
+                + "two primaries",
+            "WARNING: release the other members too, before a matriarchd starts there: they would elect a "
+                + "new primary",
+        ]
+    }
+
+    private var newest: ClusterDocument { state.hard.accepted?.document ?? member.document }
+
+    private var signOfSuccessor: String? {
+        // A switchover takes its first step when it is committed.
+        if let target = member.document.switchover?.target, newest.switchover != nil {
+            return "a switchover to \(target) had begun when the agent stopped"
+        }
+        let hasMovedOn = state.hard.term > (newest.primary?.epoch ?? 0)
+        return hasMovedOn && state.hard.votedFor?.candidate.name != member.name
+            ? "another member may have been elected since this node was the primary" : nil
+    }
+
+    /// - Returns: false when nothing answers there.
+    /// - Throws: when an agent answers, or something that may be a primary.
+    private func isProvenStandby(_ other: Member) throws -> Bool {
+        if Self.answers(other.address, other.peerPort) {
+            throw PostgresError.refused(
+                Self.doing,
+                "the agent of \(other.id) answers, and may promote another member: start matriarchd here, "
+                    + "and run `matriarch release` again")
+        }
+        guard other.kind == .data else { return false }
+        let ports = Set([other.postgresPort, member.port(of: other)]).sorted().filter {
+            Self.answers(other.address, $0)
+        }
+        for port in ports {
+            guard let doubt = doubt(about: other, port) else { continue }
+            throw PostgresError.refused(
+                Self.doing,
+                "port \(port) of \(other.id) is open, and \(doubt). If \(other.id) is a standby whose proxy "
+                    + "still runs, release that node first")
+        }
+        return !ports.isEmpty
+    }
+
+    /// Nil for a standby that has not followed a later primary.
+    private func doubt(about other: Member, _ port: Int) -> String? {
+        let credentials = member.document.credentials
+        let parameters = [
+            "host": other.address, "port": "\(port)", "user": credentials.replicationRole,
+            "password": credentials.replicationPassword, "dbname": "postgres", "gssencmode": "disable",
+            "sslcert": TLSFiles(member.instance).absent,
+        ]
+        let question = "select pg_is_in_recovery(), timeline_id from pg_control_checkpoint()"
+        do {
+            let limit = Deadline.after(Self.patience)
+            let row = try Session.open(parameters, until: limit).query(question, until: limit).first
+            guard row?[0] == "t", let timeline = row?[1].flatMap({ Timeline($0) }) else {
+                return "a primary answers there"
+            }
+            return timeline > member.document.primary?.timeline ?? 0
+                ? "its standby is on a later timeline" : nil
+        } catch { return "it does not say whether it is a standby (\(error))" }
+    }
+
+    private static func answers(_ host: String, _ port: Int) -> Bool {
+        Resolver.addresses(of: host, port: UInt16(clamping: port)).addresses.contains { address in
+            guard let socket = try? Sockets.connect(to: address) else { return false }
+            defer { close(socket) }
+            var wait = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
+            return poll(&wait, 1, Int32(patience.milliseconds)) > 0 && Sockets.connectionError(socket) == nil
+        }
+    }
+}

@@ -1,0 +1,50 @@
+internal import Consensus
+internal import Platform
+internal import Postgres
+internal import Supervision
+
+/// The pg_hba.conf and pg_ident.conf of a released member. Without a proxy Postgres sees the clients' own
+/// addresses, so the rules need no aliases, and an address tells a member from a client.
+struct ReleasedAccess {
+    let member: ReleasedMember
+    /// Replication must use TLS.
+    let isEncrypted: Bool
+
+    private static let map = "local_superuser"
+
+    private var credentials: Credentials { member.document.credentials }
+    private var policy: AccessPolicy? { member.document.security?.access }
+
+    /// The superuser that needs no password whatever the rules say.
+    var localRole: String { policy == nil ? credentials.operatorRole : credentials.adminRole }
+
+    var hba: String {
+        let replication = "\"\(credentials.replicationRole)\""
+        let sources = AccessRules.sources(member.dataMembers.map(\.address) + ["127.0.0.1", "::1"])
+        let kind = isEncrypted ? "hostssl" : "host"
+        let own =
+            [
+                "# From `matriarch release`.", "# A local superuser without a password.",
+                peerLine(credentials.adminRole),
+                "host  all,replication  \"\(credentials.adminRole)\"  all  reject",
+                "# Replication. Add a line here for each further standby.",
+                "local  all,replication  \(replication)  scram-sha-256",
+            ] + sources.map { "\(kind)  all,replication  \(replication)  \($0)  scram-sha-256" }
+            + ["host  all,replication  \(replication)  all  reject", "", "# People and applications."]
+        let superuser = peerLine(credentials.operatorRole)
+        guard let policy else { return AccessRules.text(own + [superuser]) + AccessPolicy.defaultRules }
+        // The empty line ends a last rule that has a backslash at its end.
+        return AccessRules.text(own + [policy.rules, "", "# Unless a rule above decides.", superuser])
+    }
+
+    var ident: String {
+        let lines = [credentials.adminRole, credentials.operatorRole].flatMap { role in
+            [OwnUser.name, "root"].map { "\(Self.map)  \"\($0)\"  \"\(role)\"" }
+        }
+        return AccessRules.text(["# From `matriarch release`."] + lines) + (policy?.ident ?? "")
+    }
+
+    private func peerLine(_ role: String) -> String {
+        "local  all,replication  \"\(role)\"  peer map=\(Self.map)"
+    }
+}

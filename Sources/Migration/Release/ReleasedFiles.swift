@@ -1,0 +1,122 @@
+internal import Consensus
+internal import Platform
+internal import Postgres
+internal import Supervision
+
+/// The files that make a member's data directory plain, and what the operator is told of them. Working them
+/// out changes nothing.
+struct ReleasedFiles {
+    private static let passwordName = "standby.pgpass"
+
+    private let member: ReleasedMember
+    /// By their names in the data directory.
+    private(set) var contents: [String: [UInt8]]
+    private(set) var notes: [String] = []
+
+    init(_ member: ReleasedMember) throws {
+        self.member = member
+        let (tls, settings) = (try ReleasedTLS(member), ReleasedSettings(member: member))
+        let access = ReleasedAccess(member: member, isEncrypted: !tls.verification.isEmpty)
+        var texts = tls.files
+        (texts["pg_hba.conf"], texts["pg_ident.conf"]) = (access.hba, access.ident)
+        if !member.staysPrimary {
+            let credentials = member.document.credentials
+            let fields = [credentials.replicationRole, credentials.replicationPassword]
+            texts[Self.passwordName] =
+                "*:*:*:" + fields.map { $0.escaped(":\\") }.joined(separator: ":") + "\n"
+        }
+        contents = texts.mapValues { Array($0.utf8) }
+
+        let winning = try tls.settings + settings.raised()
+        contents["postgresql.conf"] = try settings.main(with: winning)
+        let removed =
+            OperatorTLS.replaceable + winning.map(\.key)
+            + ["primary_conninfo", "primary_slot_name", "synchronous_standby_names"]
+        let automatic = try tls.restored + following(verification: tls.verification)
+        contents["postgresql.auto.conf"] = try settings.automatic(
+            without: Set(removed), with: automatic)
+
+        notes = try replicationNotes + slotNotes() + tls.notes + archiveNotes(settings.backupTool)
+        let hba = try? Files.readText(AccessRules.hbaFile(member.instance))
+        if let failure = hba.flatMap(AccessRules.failure) {
+            notes.append("Correct pg_hba.conf before you start Postgres: \(failure)")
+        }
+        notes.append(
+            "A superuser without a password, as \(OwnUser.name) or root: psql -h "
+                + "\(member.socketDirectory.asShellWord) -p \(member.port) "
+                + "-U \(access.localRole.asShellWord) postgres")
+    }
+
+    /// A standby's settings. They go where `pg_basebackup -R` puts them, and Patroni looks for them.
+    private func following(verification: [ReleasedSettings.Entry]) throws -> [ReleasedSettings.Entry] {
+        guard let upstream = member.upstream else { return [] }
+        let parameters: [ReleasedSettings.Entry] = [
+            ("host", upstream.address), ("port", "\(member.port(of: upstream))"),
+            ("user", member.document.credentials.replicationRole), ("passfile", Self.passwordName),
+            ("dbname", "postgres"),
+            ("application_name", member.record.map(member.applicationName) ?? member.name),
+        ]
+        // libpq gives up on TLS when it may not look for a client certificate in the home directory.
+        let secured = verification.isEmpty ? [] : verification + [(key: "sslcert", value: "none")]
+        let words = (parameters + secured).map { key, value in
+            let isWord = !value.contains { $0.isWhitespace || "'\\".contains($0) }
+            return isWord ? "\(key)=\(value)" : "\(key)='\(value.escaped("\\'"))'"
+        }
+        var entries: [ReleasedSettings.Entry] = [("primary_conninfo", words.joined(separator: " "))]
+        if let record = member.record { entries.append(("primary_slot_name", record.slotName)) }
+        if try SlotFiles(instance: member.instance).present().contains(where: \.isSynced) {
+            entries.append(("hot_standby_feedback", "on"))
+        }
+        return entries
+    }
+
+    /// The slots that only an agent would advance. Postgres itself advances those that it has synced.
+    static func unusedSlots(of member: ReleasedMember) throws -> [SlotState] {
+        let wanted = member.staysPrimary ? member.others.map(\.slotName) : []
+        let copies = try SlotRecord.read(member.instance).copies
+        return try SlotFiles(instance: member.instance).present().filter { slot in
+            guard slot.isLogical else {
+                return slot.name.hasPrefix("matriarch_") && !wanted.contains(slot.name)
+            }
+            return !member.staysPrimary && copies[slot.name] != nil && !slot.isSynced
+        }
+    }
+
+    private func slotNotes() throws -> [String] {
+        let names = try Self.unusedSlots(of: member).filter(\.isLogical).map(\.name)
+        guard !names.isEmpty else { return [] }
+        return [
+            "Logical slots stay on the primary only; this standby loses its copies: \(SlotCopies.list(names))"
+        ]
+    }
+
+    private var replicationNotes: [String] {
+        guard member.staysPrimary else {
+            guard member.record == nil else { return [] }
+            return [
+                "This node was removed from its cluster: the primary may refuse it, and has no slot for it"
+            ]
+        }
+        guard case .any(let count, let names) = member.synchronousStandbys else { return [] }
+        return [
+            "Each commit waits for \(count) of the standbys \(names.joined(separator: ", ")), also while "
+                + "they are down (synchronous_standby_names)"
+        ]
+    }
+
+    private func archiveNotes(_ tool: PgBackRest?) -> [String] {
+        guard let tool else { return [] }
+        return [
+            "WAL still goes to the backup repository, by \(tool.settingsFile). If you move the data "
+                + "directory, change pg1-path there, or pg_wal fills",
+            "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
+                + "\(tool.program.asShellWord) --config=\(tool.settingsFile.asShellWord) "
+                + "--stanza=\(tool.stanza) backup",
+        ]
+    }
+}
+
+extension String {
+    /// The string as one word of a command that an operator is to type.
+    fileprivate var asShellWord: String { self.shellWord }
+}

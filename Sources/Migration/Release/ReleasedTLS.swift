@@ -1,0 +1,76 @@
+internal import Consensus
+internal import Issuing
+internal import Platform
+internal import Postgres
+internal import Supervision
+
+/// The certificates of a released member, as files of its data directory. Settings name them without a
+/// directory, so that the data may move.
+struct ReleasedTLS {
+    private static let serverName = "tls_server.pem"
+    private static let authorityName = "tls_authority.pem"
+
+    private(set) var files: [String: String] = [:]
+    private(set) var settings: [ReleasedSettings.Entry] = []
+    /// The operator's values from ALTER SYSTEM that the agent had replaced by its own.
+    private(set) var restored: [ReleasedSettings.Entry] = []
+    /// How a standby verifies the primary, as parameters of libpq; empty where it does not.
+    private(set) var verification: [ReleasedSettings.Entry] = []
+    private(set) var notes: [String] = []
+
+    private static let byAuthority: [ReleasedSettings.Entry] = [
+        ("sslmode", "verify-ca"), ("sslrootcert", authorityName),
+    ]
+
+    init(_ member: ReleasedMember) throws {
+        let own = OperatorTLS(member.instance)
+        if let security = member.document.security, security.tls != .off {
+            try issue(security, own, member)
+        } else if let tls = member.instance.replicationTLS, let given = member.certificateFiles {
+            try copy(given, isRequired: tls.isRequired)
+        }
+        restored = OperatorTLS.replaceable.compactMap { name in
+            settings.contains { $0.key == name } ? nil : own.altered[name].map { (name, $0) }
+        }
+    }
+
+    private mutating func issue(_ security: Security, _ own: OperatorTLS, _ member: ReleasedMember) throws {
+        let authority = ClusterAuthority(security.keys)
+        let plan = try TLSPlan(security.tls, own, member.plain, isRunning: false)
+        notes += plan.complaints
+        settings = [("ssl", "on")]
+        // Postgres does not start with these files when they are of no use.
+        if plan.settings["ssl_crl_file"] != nil { settings += [("ssl_ca_file", ""), ("ssl_crl_file", "")] }
+        let isPrimarysOwn = member.upstream.map { security.ownCertificates.contains($0.id) } ?? false
+        // SCRAM with channel binding proves the primary where no known authority has signed its certificate.
+        verification =
+            isPrimarysOwn ? [("sslmode", "require"), ("channel_binding", "require")] : Self.byAuthority
+        if !plan.state.isOwnCertificate || member.upstream != nil && !isPrimarysOwn {
+            files[Self.authorityName] = try authority.roots(withFormer: security.keys.isFormerValid)
+        }
+        if plan.state.isOwnCertificate { return }
+        let members = member.document.members
+        let names =
+            ["localhost", "127.0.0.1", "::1"] + members.map(\.address) + members.map(\.id.name)
+            + security.tlsNames
+        let end = WallClock.now().seconds + TLSFiles.lifetime
+        files[Self.serverName] = try authority.server(names: names, until: end)
+        settings += [("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName)]
+        notes.append(
+            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and nothing "
+                + "renews it. Clients verify it by the same authority as before (\(Self.authorityName))")
+    }
+
+    private mutating func copy(_ given: ReleasedMember.CertificateFiles, isRequired: Bool) throws {
+        files[Self.serverName] = try OperatorTLS.text(of: given.certificate) + OperatorTLS.text(of: given.key)
+        files[Self.authorityName] = try OperatorTLS.text(of: given.authorities)
+        settings = [
+            ("ssl", "on"), ("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName),
+            ("ssl_ca_file", Self.authorityName), ("ssl_crl_file", ""), ("ssl_crl_dir", ""),
+        ]
+        if isRequired { verification = Self.byAuthority }
+        notes.append(
+            "TLS: \(Self.serverName) is a copy of \(given.certificate) and its key, and expires with it. "
+                + "Standbys log in by password")
+    }
+}

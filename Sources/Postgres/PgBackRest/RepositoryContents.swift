@@ -1,0 +1,90 @@
+public import Supervision
+
+extension PgBackRest {
+    /// A command that only looks at the repository gives up on a silent server after 15 s.
+    package static let impatience = "--io-timeout=15"
+    package static let trialStanzaPrefix = "matriarch-trial-"
+    package static let briefLimit = Duration.seconds(30)
+
+    /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
+    public func stanzas() throws(BackupError) -> [String] {
+        try allStanzas().filter { !$0.hasPrefix(PgBackRest.trialStanzaPrefix) }
+    }
+
+    /// With those of trials.
+    package func allStanzas() throws(BackupError) -> [String] {
+        var names: Set<String> = []
+        for part in ["archive", "backup"] {
+            let listing = try run([Self.impatience, "repo-ls", part], within: Self.briefLimit)
+            names.formUnion(listing.split(separator: "\n").map(String.init))
+        }
+        return names.sorted()
+    }
+
+    /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
+    private static let leastRelease = [
+        14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55],
+    ]
+
+    /// - Throws: when pgBackRest is missing or too old for the local Postgres, with the way to get it.
+    public func checkVersion() throws(BackupError) {
+        let major = instance.version.major
+        let least = Self.leastRelease[major] ?? [2, 39]
+        let wanted = least.map(String.init).joined(separator: ".")
+        let source = major > 15 ? "apt.postgresql.org" : "Debian or apt.postgresql.org"
+        let advice = "install pgbackrest \(wanted) or later from \(source), or set pgbackrest_program"
+        let said: String
+        do { said = try run(["version"], within: Self.briefLimit) } catch {
+            throw BackupError("\(error): \(advice)")
+        }
+        guard let found = said.firstMatch(of: #/pgBackRest (\d+(?:\.\d+)+)\S*/#) else {
+            throw BackupError("\(program) is not pgBackRest: \(advice)")
+        }
+        guard found.1.split(separator: ".").compactMap({ Int($0) }).lexicographicallyPrecedes(least) else {
+            return
+        }
+        throw BackupError("\(found.0) (\(program)) is too old for PostgreSQL \(major): \(advice)")
+    }
+}
+
+extension BackupError {
+    /// The error with its likely cause in front, in the words of the flags.
+    public func explained(for repository: BackupRepository) -> BackupError {
+        // What a wrong passphrase decrypts may fail as a settings file before it fails as a cipher.
+        let isGarbled = repository.isEncrypted && description.contains("key/value found outside of section")
+        if isGarbled || description.contains("was the repo encrypted?") || description.contains("Salted__") {
+            let cause =
+                !repository.isEncrypted
+                ? "is encrypted: give its passphrase with --passphrase-file"
+                : description.contains("cipher header invalid")
+                    ? "is not encrypted, and encryption can begin only in a new repository"
+                    : "has another passphrase, and a repository's passphrase can't be changed"
+            return BackupError("\(repository.location) \(cause)", status: status)
+        }
+        let unreachable = "\(repository[BackupRepository.Name.endpoint] ?? "the directory") can't be reached"
+        let causes = [
+            ("InvalidAccessKeyId", "the S3 server does not know the key id"),
+            ("SignatureDoesNotMatch", "the S3 server rejects the secret key"),
+            (
+                "failed with 403",
+                "the S3 keys are wrong, or give no right to list, read, write and delete there"
+            ),
+            ("NoSuchBucket", "the bucket does not exist: create it first"),
+            ("AuthorizationHeaderMalformed", "the bucket may be in another region: see --s3-region"),
+            ("unable to verify certificate", "the S3 server's certificate is not trusted: see --s3-ca-file"),
+            (
+                "unable to find hostname",
+                "the S3 server's certificate has no DNS name that fits --s3-endpoint"
+            ),
+            ("unable to connect to '", unreachable),
+            ("timeout connecting to", unreachable),
+            ("unable to get address", "the S3 server's name is unknown: see --s3-endpoint, --s3-uri-style"),
+            ("did not end in time", unreachable),
+            ("No space left on device", "the disk is full"),
+            ("Read-only file system", "the file system is read-only"),
+            ("Permission denied", "the agent's user must own the directory, with one uid on all members"),
+        ]
+        guard let cause = causes.first(where: { description.contains($0.0) }) else { return self }
+        return BackupError("\(cause.1) (\(description))", status: status)
+    }
+}

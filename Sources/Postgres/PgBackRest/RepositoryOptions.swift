@@ -1,0 +1,33 @@
+public import Supervision
+
+extension BackupRepository {
+    /// The names of pgBackRest's options.
+    public enum Name {
+        public static let endpoint = "repo1-s3-endpoint"
+        public static let port = "repo1-storage-port"
+        public static let region = "repo1-s3-region"
+        public static let uriStyle = "repo1-s3-uri-style"
+        public static let key = "repo1-s3-key"
+        public static let keySecret = "repo1-s3-key-secret"
+        public static let cipher = "repo1-cipher-type"
+        public static let passphrase = "repo1-cipher-pass"
+
+        package static let ofCipher = [cipher, passphrase]
+        static let secrets = [key, keySecret, passphrase]
+    }
+
+    public var isS3: Bool { location.hasPrefix("s3://") }
+    public var isEncrypted: Bool { self[Name.passphrase] != nil }
+
+    public subscript(name: String) -> String? { (options + secrets).first { $0.name == name }?.value }
+
+    /// The cluster's name as far as it is safe in a path, a URL and the heading of a section.
+    public static func stanza(ofCluster name: String) -> String {
+        let plain = name.unicodeScalars.map { scalar in
+            scalar.isASCII && (Character(scalar).isLetter || Character(scalar).isNumber || scalar == "_")
+                ? Character(scalar) : "-"
+        }
+        // pgBackRest has a section of that name.
+        return name == "global" ? "global-cluster" : String(plain)
+    }
+}

@@ -1,0 +1,43 @@
+import Backup
+import Config
+import Control
+import Platform
+import Postgres
+
+/// `matriarch backup create` and `matriarch backup list`.
+struct BackupCommand {
+    let conversation: Conversation
+    let configuration: Configuration
+
+    private var invocation: Invocation { conversation.invocation }
+
+    func run() -> ExitCode { invocation.entry.id == .backupList ? list() : create() }
+
+    private func list() -> ExitCode {
+        // Longer than the agent lets a reading of the repository take.
+        conversation.show(CatalogReport.self, silence: .seconds(3600)) {
+            StandardOutput.say(lines: BackupListView($0, now: WallClock.now().seconds).lines)
+        }
+    }
+
+    private func create() -> ExitCode {
+        var (story, hasBegun) = (BackupStory(isTerminal: StandardOutput.isTerminal), false)
+        let reply = conversation.ask(
+            nil, conversation.agentArguments, as: BackupProgress.self,
+            each: { progress, _ in
+                hasBegun = progress != nil
+                guard let progress, !invocation.wantsJSON else { return }
+                StandardOutput.say(story.text(for: progress, at: BootClock.now() / 1_000_000_000))
+            })
+        let code = reply.then { last in
+            guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }
+            if invocation.wantsJSON { StandardOutput.say(jsonOf: last) }
+            return .done
+        }
+        guard code == .unreachable, hasBegun else { return code }
+        return fail(
+            code,
+            "the primary goes on with a backup that had begun, or takes it up again: see "
+                + "`matriarch backup list` on any member")
+    }
+}

@@ -1,0 +1,74 @@
+import Backup
+import Postgres
+import Supervision
+
+/// What `matriarch backup list` prints.
+struct BackupListView {
+    private let report: CatalogReport
+    private let now: Int64
+
+    init(_ report: CatalogReport, now: Int64) { (self.report, self.now) = (report, now) }
+
+    private var hasVersions: Bool { report.backups.contains { $0.major != report.major } }
+
+    var lines: [String] {
+        let parts = [["Repository \(report.repository). Times are in UTC."], backups, spans, notes]
+        return Array(parts.filter { !$0.isEmpty }.joined(separator: [""]))
+    }
+
+    private var backups: [String] {
+        guard !report.backups.isEmpty else { return ["There is no backup yet, so nothing can be restored."] }
+        let rows = report.backups.map { backup in
+            [
+                backup.label, backup.kind.rawValue, BackupText.time(backup.ended), "\(backup.timeline)",
+                "\(backup.stop)", BackupText.size(backup.bytes), BackupText.size(backup.storedBytes),
+                Self.state(of: backup),
+            ] + (hasVersions ? [backup.major.map(String.init) ?? ""] : [])
+        }
+        let head = ["BACKUP", "TYPE", "ENDED", "TIMELINE", "LSN", "SIZE", "STORED", "STATE"]
+        return TextTable.lines([head + (hasVersions ? ["MAJOR"] : [])] + rows)
+    }
+
+    private static func state(of backup: BackupCatalog.Backup) -> String {
+        if !backup.isOnHistory { return "cut off by a failover" }
+        if !backup.isRestorable { return "its WAL is missing" }
+        return backup.hasErrors ? "has damaged pages" : "ok"
+    }
+
+    private var spans: [String] {
+        report.spans.map {
+            "Can be restored from \(BackupText.time($0.from.time)) to \(BackupText.time($0.to.time)) "
+                + "(\($0.from.lsn) to \($0.to.lsn), timeline \($0.timeline)"
+                + (hasVersions ? ", PostgreSQL \($0.major ?? 0))" : ")")
+        } + report.gaps.map { "Gap: \($0)" }
+    }
+
+    private var notes: [String] {
+        var lines: [String] = []
+        if report.gap != nil {
+            lines.append("WARNING: no restore reaches the present until a new backup is taken")
+        }
+        if hasVersions, !report.backups.contains(where: { $0.major == report.major }) {
+            lines.append("WARNING: no restore reaches the present until this version has a backup")
+        }
+        if let foreign = report.foreignTimelines, !foreign.isEmpty {
+            lines.append("WARNING: " + BackupRecord.text(ofForeign: foreign))
+        }
+        if let failure = report.archiveFailure { lines.append("WARNING: WAL is not archived: \(failure)") }
+        lines += [report.failure, report.overdue].compactMap { $0.map { "WARNING: \($0)" } }
+        if let kind = report.unfinished {
+            lines.append("A \(kind.rawValue) backup is running, or will be taken up again")
+        }
+        if let test = report.verified {
+            let target = test.target.map { " and replayed WAL to \($0)" } ?? ""
+            let result = test.failure.map { "FAILED: \($0)" } ?? "restored \(test.backup ?? "")\(target)"
+            lines.append("Last restore test: \(BackupText.time(test.ended)) on \(test.member), \(result)")
+        } else {
+            lines.append("Last restore test: none yet; `matriarch backup verify` runs one")
+        }
+        let next = report.next.map {
+            "\($0.type.rawValue), " + ($0.time <= now ? "due now" : BackupText.time($0.time))
+        }
+        return lines + ["Next backup: \(next ?? "none is scheduled")"]
+    }
+}

@@ -1,0 +1,54 @@
+import Backup
+import Postgres
+
+/// What `matriarch backup create` prints while it waits.
+struct BackupStory {
+    /// On a terminal the percentage is rewritten in place; elsewhere each tenth has a line.
+    let isTerminal: Bool
+    private var last: BackupProgress?
+    private var copyingSince: (time: Int64, percent: Int)?
+
+    init(isTerminal: Bool) { self.isTerminal = isTerminal }
+
+    /// What to print for the news, which is often nothing.
+    ///
+    /// - Parameter now: in seconds.
+    mutating func text(for progress: BackupProgress, at now: Int64) -> String {
+        let (before, step) = (last, isTerminal ? 1 : 10)
+        last = progress
+        let isSameStage = before?.stage == progress.stage && before?.member == progress.member
+        if !isSameStage { copyingSince = (now, progress.percent) }
+        guard
+            !isSameStage
+                || (progress.stage == .copying && progress.percent / step != (before?.percent ?? 0) / step)
+        else { return "" }
+        let rewrite = isTerminal && before?.stage == .copying && isSameStage ? Screen.control("A", "2K") : ""
+        return rewrite + line(for: progress, at: now) + "\n"
+    }
+
+    private func line(for progress: BackupProgress, at now: Int64) -> String {
+        let member = progress.member ?? "the primary"
+        switch progress.stage {
+        case .withoutPrimary: return "Waiting for a primary, which will take the backup up"
+        case .queued: return "Waiting for the backup that is running on \(member)"
+        case .starting: return "Starting the backup on \(member)"
+        case .copying:
+            return "Copying files on \(member): \(progress.percent)%" + timeLeft(progress.percent, at: now)
+        case .finishing: return "Waiting for the backup's WAL to be archived"
+        case .failed: return "The backup failed"
+        case .done:
+            let done = "Backup \(progress.label ?? "") is complete"
+            guard let backup = progress.backup else { return done }
+            let sizes =
+                "\(BackupText.size(backup.bytes)) of data, \(BackupText.size(backup.storedBytes)) stored"
+            let errors = "\nWARNING: it holds pages with wrong checksums; check the primary's disk"
+            return "\(done): \(backup.kind.rawValue), \(sizes)" + (backup.hasErrors ? errors : "")
+        }
+    }
+
+    private func timeLeft(_ percent: Int, at now: Int64) -> String {
+        guard let since = copyingSince, now - since.time >= 3, percent > since.percent else { return "" }
+        let left = (now - since.time) * Int64(100 - percent) / Int64(percent - since.percent)
+        return left < 120 ? ", about \(left) s left" : ", about \(left / 60) min left"
+    }
+}

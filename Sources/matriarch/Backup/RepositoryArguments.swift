@@ -1,0 +1,175 @@
+import Backup
+import Control
+import Platform
+import Postgres
+import Supervision
+
+/// Reads `CommandTable.repositoryFlags`, and the files that they name with the operator's rights.
+struct RepositoryArguments {
+    /// It never quotes a file's content.
+    struct Problem: Error, CustomStringConvertible {
+        let description: String
+        /// `usage` for a flag's value, `refused` for a file.
+        var code = ExitCode.usage
+    }
+
+    private typealias Name = BackupRepository.Name
+    private typealias Option = BackupRepository.Option
+
+    private static let mostLocationBytes = 512
+    private static let mostAuthorityBytes = 12 << 10
+    private static let mostFileBytes = 64 << 10
+
+    let invocation: Invocation
+    var environment = ChildProcess.ownEnvironment
+
+    init(_ invocation: Invocation) { self.invocation = invocation }
+
+    /// The whole repository, for a command that has no cluster to fill in the rest. Its stanza is empty:
+    /// `PgBackRest.stanzas` finds it.
+    func repository() throws(Problem) -> BackupRepository {
+        let change = try change()
+        do { return try change.applied(to: nil, stanza: "") } catch {
+            throw Problem(description: error.description)
+        }
+    }
+
+    /// What the flags name, and nothing else.
+    func change() throws(Problem) -> RepositoryChange {
+        var change = RepositoryChange()
+        change.location = try location()
+        change.options = try endpoint()
+        if let region = invocation["s3-region"] {
+            guard region.wholeMatch(of: #/[A-Za-z0-9_.-]{1,64}/#) != nil else {
+                throw wrong("s3-region", "a name such as eu-west-1")
+            }
+            change.options.append(Option(Name.region, region))
+        }
+        if let style = invocation["s3-uri-style"] {
+            guard ["host", "path"].contains(style) else { throw wrong("s3-uri-style", "host or path") }
+            change.options.append(Option(Name.uriStyle, style))
+        }
+        change.certificateAuthority = try authority()
+        change.secrets = try keys(readsEnvironment: change.location?.hasPrefix("s3://") == true)
+        if let lines = try lines(of: "passphrase-file") {
+            guard lines.count == 1 else {
+                throw bad("passphrase-file", "the passphrase must be its only line")
+            }
+            if let why = Self.objection(toSecret: lines[0]) {
+                throw bad("passphrase-file", "the passphrase \(why)")
+            }
+            change.options.append(Option(Name.cipher, "aes-256-cbc"))
+            change.secrets.append(Option(Name.passphrase, lines[0]))
+        }
+        return change
+    }
+
+    /// The value is not repeated, since a URL may have a password in it.
+    private func wrong(_ flag: String, _ right: String) -> Problem {
+        Problem(description: "--\(flag): must be \(right)")
+    }
+
+    private func bad(_ flag: String, _ why: String) -> Problem {
+        Problem(description: "--\(flag) \(invocation[flag] ?? ""): \(why)", code: .refused)
+    }
+
+    // MARK: values
+
+    private func location() throws(Problem) -> String? {
+        guard let given = invocation["repository"] else { return nil }
+        guard given.utf8.count <= Self.mostLocationBytes, !given.utf8.contains(where: { $0 < 0x20 }) else {
+            throw wrong("repository", "one line of at most \(Self.mostLocationBytes) bytes")
+        }
+        let start = given.hasPrefix("s3://") ? "s3://" : "/"
+        let parts = given.dropFirst(start.count).split(separator: "/")
+        guard given.hasPrefix(start), !parts.isEmpty, !parts.contains("."), !parts.contains(".."),
+            parts.last?.last != " "
+        else { throw wrong("repository", "an absolute path such as /mnt/backups, or s3://BUCKET/PREFIX") }
+        if start != "/", parts[0].wholeMatch(of: #/[A-Za-z0-9][A-Za-z0-9._-]*/#) == nil {
+            throw wrong("repository", "s3://BUCKET/PREFIX; the server and the keys have flags of their own")
+        }
+        return start + parts.joined(separator: "/")
+    }
+
+    private func endpoint() throws(Problem) -> [Option] {
+        guard let given = invocation["s3-endpoint"] else { return [] }
+        if given.hasPrefix("http://") { throw wrong("s3-endpoint", "https: pgBackRest speaks to S3 by TLS") }
+        let form = #/(?:https://)?([A-Za-z0-9_][A-Za-z0-9_.-]{0,252})(?::([0-9]{1,5}))?/?/#
+        guard let match = given.wholeMatch(of: form), let port = UInt16(match.2 ?? "443"), port > 0 else {
+            throw wrong("s3-endpoint", "HOST[:PORT] or https://HOST[:PORT], without the bucket")
+        }
+        return [Option(Name.endpoint, String(match.1)), Option(Name.port, String(port))]
+    }
+
+    // MARK: files
+
+    /// The lines that are not empty, of a file as editors save it.
+    private func lines(of flag: String) throws(Problem) -> [String]? {
+        guard let path = invocation[flag] else { return nil }
+        var bytes: [UInt8]
+        do { bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes) } catch {
+            throw bad(flag, "\(error)")
+        }
+        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes.removeFirst(3) }
+        guard let text = String(validating: bytes, as: UTF8.self) else { throw bad(flag, "save it as UTF-8") }
+        return text.split(whereSeparator: \.isNewline).map(String.init)
+    }
+
+    private static func objection(toSecret text: String) -> String? {
+        PasswordText.problem(with: text)?.replacing("libpq may drop", with: "pgBackRest drops")
+    }
+
+    private func authority() throws(Problem) -> String? {
+        guard let text = try lines(of: "s3-ca-file")?.joined(separator: "\n") else { return nil }
+        // A private key in the same file stays here.
+        let form = #/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/#
+        let certificates = text.matches(of: form).map { $0.0 + "\n" }.joined()
+        guard !certificates.isEmpty else { throw bad("s3-ca-file", "it has no certificate in PEM form") }
+        guard certificates.utf8.count <= Self.mostAuthorityBytes else {
+            throw bad("s3-ca-file", "its certificates may take \(Self.mostAuthorityBytes >> 10) kB")
+        }
+        return certificates
+    }
+
+    private func keys(readsEnvironment: Bool) throws(Problem) -> [Option] {
+        let lines = try lines(of: "s3-key-file")
+        guard let values = lines.map(credentials) ?? (readsEnvironment ? environment : nil) else { return [] }
+        let (key, secret) = (values["AWS_ACCESS_KEY_ID"] ?? "", values["AWS_SECRET_ACCESS_KEY"] ?? "")
+        if lines == nil, key.isEmpty, secret.isEmpty { return [] }
+        let problem = { (why: String) in
+            lines == nil ? Problem(description: "the environment's S3 keys: \(why)") : bad("s3-key-file", why)
+        }
+        guard !key.isEmpty, !secret.isEmpty else {
+            let other = lines == nil ? "" : ", or the key id and the secret on two lines"
+            throw problem("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are both needed\(other)")
+        }
+        guard values["AWS_SESSION_TOKEN", default: ""].isEmpty else {
+            throw problem("keys with a session token expire, and archiving would end: give lasting keys")
+        }
+        if let why = Self.objection(toSecret: key) ?? Self.objection(toSecret: secret) {
+            throw problem("a key \(why)")
+        }
+        return [Option(Name.key, key), Option(Name.keySecret, secret)]
+    }
+
+    /// The values of a key file by the names of their environment variables. Of several profiles it takes the
+    /// one that AWS_PROFILE names, or else `default`.
+    private func credentials(in file: [String]) -> [String: String] {
+        let lines = file.map { String($0.trimmingPrefix(#/\s+/#).replacing(#/\s+$/#, with: "")) }
+            .filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }
+        var profiles: [String: [String: String]] = [:]
+        var profile = "default"
+        for line in lines {
+            if let heading = line.wholeMatch(of: #/\[\s*(?:profile\s+)?(.*?)\s*\]/#) {
+                profile = String(heading.1)
+            } else if let pair = line.wholeMatch(of: #/(?i)(?:export\s+)?(aws_\w+)\s*=\s*(["']?)(.*)\2/#) {
+                profiles[profile, default: [:]][pair.1.uppercased()] = String(pair.3)
+            }
+        }
+        if profiles.isEmpty, lines.count == 2 {
+            return ["AWS_ACCESS_KEY_ID": lines[0], "AWS_SECRET_ACCESS_KEY": lines[1]]
+        }
+        let only = profiles.count == 1 ? profiles.first?.value : nil
+        return only ?? profiles[environment["AWS_PROFILE"] ?? "default"] ?? [:]
+    }
+}

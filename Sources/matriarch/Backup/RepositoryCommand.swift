@@ -1,0 +1,109 @@
+import Backup
+import Config
+import Consensus
+import Control
+import Platform
+import Postgres
+import Supervision
+
+/// `matriarch backup configure`.
+struct RepositoryCommand {
+    private typealias Problem = RepositoryArguments.Problem
+
+    /// The agent bounds each step of its work, and this is more than all of them between two lines.
+    private static let silence = Duration.seconds(400)
+    private static let mostDays = 3650
+
+    let conversation: Conversation
+    let configuration: Configuration
+
+    private var invocation: Invocation { conversation.invocation }
+
+    func run() -> ExitCode {
+        var arguments = invocation.arguments.filter { ["off", "dry-run", "yes"].contains($0.key) }
+        do {
+            let request = try request()
+            if !request.isEmpty {
+                if invocation.has("off") { throw Problem(description: "--off: takes no settings beside it") }
+                arguments["repository"] = try JSON.text(of: request)
+            }
+        } catch {
+            warn("\(error)")
+            return (error as? Problem)?.code ?? .refused
+        }
+        if invocation.has("off"), !invocation.has("yes"), !invocation.has("dry-run"),
+            StandardInput.isTerminal
+        {
+            let question =
+                "Nothing that is written from now on can be restored, and the agents forget the keys.\n"
+            guard Conversation.confirm(question) else { return .refused }
+        }
+        let reply = conversation.ask(
+            nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
+        guard let answer = reply.value, let json = reply.json else { return reply.failed() }
+        if invocation.wantsJSON { StandardOutput.say(json: json) }
+        ((answer.settings.map(Self.lines) ?? []) + answer.lines).forEach(conversation.tell)
+        return .done
+    }
+
+    // MARK: reading
+
+    private func request() throws(Problem) -> RepositoryRequest {
+        var request = RepositoryRequest()
+        request.fullSeconds = try seconds("full-every", example: "7d")
+        request.differentialSeconds = try seconds("diff-every", example: "1d")
+        request.verifySeconds = try seconds("verify-every", example: "7d")
+        request.archiveTimeoutSeconds = try seconds("archive-timeout", example: "60s", most: .seconds(86400))
+        if let text = invocation["at"] {
+            let time = text.wholeMatch(of: #/([01]?[0-9]|2[0-3]):([0-5][0-9])/#)
+            guard time != nil || text == "any" else {
+                throw Problem(description: "--at \(text): must be a time in UTC such as 02:30, or any")
+            }
+            request.minuteOfDay = time.map { (Int($0.1) ?? 0) * 60 + (Int($0.2) ?? 0) } ?? -1
+        }
+        if let text = invocation["keep"] {
+            guard let days = Int(text.hasSuffix("d") ? text.dropLast() : text[...]),
+                (1...Self.mostDays).contains(days)
+            else { throw Problem(description: "--keep \(text): must be days, from 1 to \(Self.mostDays)") }
+            request.retentionDays = days
+        }
+        request.repository = try RepositoryArguments(invocation).change()
+        return request
+    }
+
+    /// 0 for `off`.
+    private func seconds(_ flag: String, example: String, most: Duration = Quantity.longest) throws(Problem)
+        -> Int64?
+    {
+        guard let text = invocation[flag] else { return nil }
+        if text == "off" { return 0 }
+        guard let length = Quantity.parsed(text), (.seconds(1)...most).contains(length) else {
+            let right = "a duration such as \(example), from 1s to \(Quantity.text(most)), or off"
+            throw Problem(description: "--\(flag) \(text): must be \(right)")
+        }
+        return length.milliseconds / 1000
+    }
+
+    // MARK: showing
+
+    /// Each line begins with the name of its flag.
+    private static func lines(_ settings: RepositoryAnswer.Settings) -> [String] {
+        let schedule = settings.schedule
+        let every = { (seconds: Int64) in seconds == 0 ? "off" : Quantity.text(.seconds(seconds)) }
+        let digits = { (number: Int) in number < 10 ? "0\(number)" : "\(number)" }
+        let rows: [(String, String?)] = [
+            ("repository", "\(settings.repository) (stanza \(settings.stanza))"),
+            ("passphrase", settings.encrypted ? "set" : "none: the repository is not encrypted"),
+            ("s3-endpoint", settings.endpoint), ("s3-region", settings.region),
+            ("s3-uri-style", settings.uriStyle), ("s3-ca-file", settings.hasOwnAuthority ? "set" : nil),
+            ("full-every", every(schedule.fullSeconds)), ("diff-every", every(schedule.differentialSeconds)),
+            ("verify-every", every(schedule.verifySeconds)),
+            ("at", schedule.minuteOfDay.map { "\(digits($0 / 60)):\(digits($0 % 60)) UTC" } ?? "any"),
+            ("keep", "\(schedule.retentionDays)d"),
+            ("archive-timeout", every(schedule.archiveTimeoutSeconds)),
+        ]
+        return rows.compactMap { name, value in
+            value.map { "  " + name + String(repeating: " ", count: 17 - name.count) + $0 }
+        }
+    }
+}

@@ -1,0 +1,273 @@
+import Backup
+import Config
+import Control
+import Glibc
+import Migration
+import Platform
+import Postgres
+import Supervision
+
+/// `matriarch restore`. It works in its own process, and asks the agent only for the source.
+struct RestoreCommand {
+    /// What `--json` prints.
+    private struct Receipt: Encodable {
+        let backup: String
+        let bytes: UInt64
+        let target: String
+        let timeline: Timeline
+        let directory: String
+        let port: UInt16?
+        let assumedZone: String?
+        let isDryRun: Bool
+        var lastTransaction: String?
+        var lines: [String] = []
+
+        private enum CodingKeys: String, CodingKey {
+            case backup, bytes, target, timeline, directory, port, lines
+            case assumedZone = "assumed_zone"
+            case isDryRun = "dry_run"
+            case lastTransaction = "last_transaction"
+        }
+    }
+
+    private struct Refusal: Error {
+        let code: ExitCode
+        let reason: String
+    }
+
+    let conversation: Conversation
+    let configuration: Configuration
+
+    func run() -> ExitCode {
+        do {
+            try restore(try RestoreRequest(conversation.invocation))
+            return .done
+        } catch {
+            let refusal = error as? Refusal
+            return fail(
+                refusal?.code ?? (error as? RestoreRequest.Problem)?.code ?? .refused,
+                "\(refusal?.reason ?? "\(error)")")
+        }
+    }
+
+    private var instance: PostgresInstance {
+        var instance = PostgresInstance(
+            dataDirectory: configuration.dataDirectory, binDirectory: configuration.postgresBinDirectory,
+            runtimeDirectory: configuration.runtimeDirectory, socketDirectory: configuration.runtimeDirectory,
+            port: configuration.postgresPort, listenAddresses: configuration.listenAddress,
+            clusterName: configuration.clusterName, adminRole: configuration.adminRole)
+        instance.programsFile = ProgramsFile(
+            stateDirectory: configuration.stateDirectory, setting: configuration.namedBinDirectory)
+        (instance.walDirectory, instance.backupProgram) = (
+            configuration.walDirectory, configuration.pgbackrestProgram
+        )
+        return instance
+    }
+
+    private func restore(_ request: RestoreRequest) throws {
+        guard configuration.nodeKind == .data else {
+            throw BackupError("this node is a witness: use a data node")
+        }
+        if case .time(let time) = request.target {
+            conversation.tell(
+                "restoring to \(time)" + (request.assumedZone.map { "; time zone assumed: \($0)" } ?? ""))
+        }
+        let destination = RestoreDestination(
+            request.copy?.directory ?? configuration.dataDirectory + ".restored")
+        try check(request, destination)
+        let own = request.repository == nil ? try askAgent() : nil
+        let process = try RestoreProcess(configuration)
+        RestoreProcess.catchSignals()
+        if let own {
+            let tool = PgBackRest(instance, stanza: own.stanza)
+            return try restore(request, from: own, tool, destination, process)
+        }
+        guard var repository = request.repository else { return }
+        // In memory, and only for as long as the restore takes.
+        let scratch =
+            (Files.isDirectory("/dev/shm") ? "/dev/shm" : "/tmp") + "/matriarch." + SecureRandom.password()
+        let nameless = PgBackRest(instance, stanza: "", directory: scratch)
+        defer {
+            do { try nameless.forget() } catch {
+                Transcript.complain("warning: remove \(scratch): \(error)\n")
+            }
+        }
+        repository.stanza = try stanza(in: repository, nameless)
+        let tool = PgBackRest(instance, stanza: repository.stanza, directory: scratch)
+        try tool.write(BackupPolicy(repository: repository, schedule: BackupSchedule()))
+        try checkPassphrase(of: repository, tool)
+        try restore(request, from: RestoreSource(repository, of: nil), tool, destination, process)
+    }
+
+    // MARK: before anything is copied
+
+    private func check(_ request: RestoreRequest, _ destination: RestoreDestination) throws {
+        guard let port = request.copy?.port else {
+            try checkNodeIsEmpty()
+            return try destination.checkEmpty()
+        }
+        try destination.checkApart(from: instance, and: [configuration.stateDirectory])
+        try destination.checkEmpty()
+        let reserved = [
+            configuration.postgresPort, configuration.proxyPort, configuration.proxyReadonlyPort,
+            configuration.proxyPoolerPort, configuration.httpPort, configuration.peerPort,
+        ]
+        guard !reserved.contains(Int(port)), let address = SocketAddress(host: "127.0.0.1", port: port) else {
+            throw BackupError("port \(port) is in use by the cluster: choose another")
+        }
+        do { close(try Sockets.listen(on: address)) } catch {
+            throw BackupError("port \(port) can't be used on 127.0.0.1 (\(error.reason)): choose another")
+        }
+    }
+
+    private func checkNodeIsEmpty() throws {
+        let state = ["state.a", "state.b"].map { "\(configuration.stateDirectory)/\($0)" }
+        if let file = state.first(where: Files.exists) {
+            throw BackupError(
+                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If it is "
+                    + "in no cluster, stop matriarchd and move state.a and state.b away")
+        }
+        for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
+            try RestoreDestination(directory).checkEmpty()
+        }
+        guard configuration.bootstrapExpect == 1 else {
+            throw Refusal(
+                code: .configuration,
+                reason:
+                    "one node begins the new cluster, and the others join it: set bootstrap_expect = 1 here")
+        }
+    }
+
+    private func askAgent() throws -> RestoreSource {
+        conversation.tell("asking the primary to archive its newest WAL")
+        let reply = conversation.ask(as: RestoreSource.self, silence: .seconds(90))
+        guard let source = reply.value else {
+            let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
+            throw Refusal(code: reply.code, reason: (reply.failure ?? reply.code.meaning) + advice)
+        }
+        if let why = source.whyNoMark ?? source.mark?.failure {
+            Transcript.complain("warning: \(why); only what the archive has already can be restored\n")
+        }
+        return source
+    }
+
+    private func stanza(in repository: BackupRepository, _ tool: PgBackRest) throws -> String {
+        try tool.write(BackupPolicy(repository: repository, schedule: BackupSchedule()))
+        try tool.checkVersion()
+        let names: [String]
+        do { names = try tool.stanzas() } catch { throw error.explained(for: repository) }
+        let own = BackupRepository.stanza(ofCluster: configuration.clusterName)
+        if names.count == 1 || names.contains(own) { return names.count == 1 ? names[0] : own }
+        if names.isEmpty { throw BackupError("\(repository.location) holds no backups") }
+        throw BackupError(
+            "\(repository.location) holds \(names.joined(separator: ", ")): set cluster_name to one"
+        )
+    }
+
+    /// `pgbackrest info` takes a wrong passphrase for a damaged file, and quotes it.
+    private func checkPassphrase(of repository: BackupRepository, _ tool: PgBackRest) throws {
+        do throws(BackupError) {
+            let file = "archive/\(repository.stanza)/archive.info"
+            let text = try tool.run(
+                ["repo-get", file], within: .seconds(120), isWanted: RestoreProcess.isWanted)
+            if !text.contains("[db") { throw BackupError("\(file) can't be read", status: 95) }
+        } catch {
+            // After other errors pgBackRest may still read the file's copy.
+            guard error.status == 95 else { return }
+            let advice = "give the passphrase that it was set up with, if any, by --passphrase-file"
+            throw BackupError("\(repository.location) can't be decrypted: \(advice)")
+        }
+    }
+
+    // MARK: the work
+
+    private func restore(
+        _ request: RestoreRequest, from source: RestoreSource, _ tool: PgBackRest,
+        _ destination: RestoreDestination,
+        _ process: RestoreProcess
+    ) throws {
+        if request.copy != nil, source.location.hasPrefix("/") {
+            try destination.checkApart(from: instance, and: [source.location])
+        }
+        let chosen: (plan: RestorePlan, tool: PgBackRest, catalog: BackupCatalog)
+        do {
+            chosen = try source.plan(
+                to: request.target, major: request.major,
+                programsIn: conversation.invocation["bin-directory"], by: tool,
+                isWanted: RestoreProcess.isWanted)
+        } catch let error as BackupError {
+            throw request.repository.map(error.explained) ?? error
+        }
+        let plan = chosen.plan
+        if let why = chosen.catalog.noteFailure, request.repository != nil {
+            Transcript.complain(
+                "warning: \(why); the access rules are the backup's, and the timeline may be a copy's\n")
+        }
+        // A new cluster has no clients yet, and may be the only way back.
+        let work = try RestoreWork(
+            "backup \(plan.backup) with \(request.targetFlag)", into: destination, by: process,
+            beside: instance, diskLimit: request.copy == nil ? nil : diskLimit)
+        try work.check(needing: plan.neededBytes)
+        var receipt = Receipt(
+            backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
+            directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
+            isDryRun: conversation.invocation.has("dry-run"))
+        conversation.tell(
+            "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
+                + "(\(BackupText.size(plan.bytes))) "
+                + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
+        if !receipt.isDryRun {
+            let restore = Restore(
+                plan, from: chosen.tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
+            try work.run(log: restore.logFile) { isWanted in
+                let meter = RestoreMeter(conversation)
+                defer { meter.end() }
+                let outcome = try restore.run(as: work.name, isWanted: isWanted, onProgress: meter.show)
+                receipt.lastTransaction = outcome.lastCommit?.description
+                let last = outcome.lastCommit.map { ["the last transaction that was restored is of \($0)"] }
+                receipt.lines = outcome.notes + (last ?? [])
+                if request.copy == nil, let note = chosen.catalog.note { try restore.keepRules(of: note) }
+                receipt.lines +=
+                    try request.copy.map { try start(restore, in: destination.path, port: $0.port) }
+                    ?? adopt(destination.path, by: chosen.tool.instance)
+            }
+        }
+        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: receipt) }
+        receipt.lines.forEach(conversation.tell)
+    }
+
+    /// The cluster's `disk_read_only_at`, or without an agent this node's.
+    private var diskLimit: Int? {
+        conversation.ask(.status, as: StatusReport.self).value.map(\.diskReadOnlyAt)
+            ?? configuration.diskReadOnlyAt
+    }
+
+    private func start(_ restore: Restore, in directory: String, port: UInt16) throws -> [String] {
+        let copy = RestoredCopy(of: restore)
+        try copy.start(port: Int(port))
+        guard RestoreProcess.isWanted() else {
+            try copy.stop()
+            throw BackupError("the restore was interrupted")
+        }
+        try Restore.finish(in: directory)
+        let (path, user) = (directory.shellWord, OwnUser.name.shellWord)
+        let local = "psql -h \(path) -p \(port) -U \(configuration.adminRole.shellWord) postgres"
+        return [
+            "the restored Postgres takes sessions on 127.0.0.1:\(port), with the passwords of that time",
+            "connect:  psql -h 127.0.0.1 -p \(port) -U \(configuration.operatorRole.shellWord) postgres",
+        ] + (copy.socketDirectory == nil ? [] : ["or, without a password:  sudo -u \(user) \(local)"]) + [
+            "stop it:  sudo -u \(user) \(copy.controlProgram.shellWord) stop -D \(path)",
+            "then remove \(path); its log is \(copy.logFile.shellWord)",
+        ]
+    }
+
+    private func adopt(_ directory: String, by restoring: PostgresInstance) throws -> [String] {
+        try instance.keepPrograms(of: restoring)
+        let notes = try CopyAdoption(of: directory, by: instance).run()
+        try Restore.finish(in: configuration.dataDirectory + ".adopted")
+        return notes + [
+            "now start matriarchd here, and then on the other members, which join the new cluster",
+            "its backups need a repository of their own: keep the old one as it is",
+        ]
+    }
+}

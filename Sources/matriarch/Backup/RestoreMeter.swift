@@ -1,0 +1,50 @@
+import Backup
+import Control
+import Platform
+import Postgres
+
+/// Shows the progress of a restore: in one line that is redrawn on a terminal, and in plain lines otherwise.
+final class RestoreMeter {
+    private let conversation: Conversation
+    private let redraws: Bool
+    /// Where and when the present phase was first seen.
+    private var first: (progress: RestoreProgress, at: Int64)?
+    private var nextAt: Int64 = 0
+    private var isLineOpen = false
+
+    init(_ conversation: Conversation) {
+        self.conversation = conversation
+        redraws = StandardOutput.isTerminal && !conversation.invocation.wantsJSON
+    }
+
+    func show(_ progress: RestoreProgress) {
+        let now = BootClock.now()
+        if first?.progress.phase != progress.phase { (first, nextAt) = ((progress, now), 0) }
+        guard let first, now >= nextAt else { return }
+        nextAt = now + (redraws ? 200_000_000 : 5_000_000_000)
+        let line = Self.line(progress, since: first.progress, seconds: Double(now - first.at) / 1e9)
+        guard redraws else { return conversation.tell(line) }
+        StandardOutput.say(Screen.control("G", "K") + Screen.current.cut(line))
+        isLineOpen = true
+    }
+
+    static func line(_ progress: RestoreProgress, since first: RestoreProgress, seconds: Double) -> String {
+        let what = progress.phase == .copying ? "copying the backup" : "replaying WAL"
+        let line =
+            "\(what): \(BackupText.size(progress.bytes)) of \(BackupText.size(progress.totalBytes))"
+        guard progress.bytes > first.bytes, progress.totalBytes > progress.bytes else { return line }
+        let left = Int(
+            seconds * Double(progress.totalBytes - progress.bytes) / Double(progress.bytes - first.bytes))
+        return line + ", about " + (left < 120 ? "\(left + 1) s" : "\(left / 60) min") + " left"
+    }
+
+    func tell(_ line: String) {
+        end()
+        conversation.tell(line)
+    }
+
+    func end() {
+        if isLineOpen { StandardOutput.say(Screen.control("G", "K")) }
+        (isLineOpen, first) = (false, nil)
+    }
+}

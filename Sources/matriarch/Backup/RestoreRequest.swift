@@ -1,0 +1,80 @@
+import Backup
+import Control
+import Postgres
+import Supervision
+
+/// The command line of `matriarch restore`.
+struct RestoreRequest {
+    typealias Problem = RepositoryArguments.Problem
+
+    let target: RestoreTarget
+    /// The time zone that was assumed for `--to-time`.
+    private(set) var assumedZone: String?
+    /// Nil for a new cluster.
+    let copy: (directory: String, port: UInt16)?
+    /// Nil for the cluster's own.
+    let repository: BackupRepository?
+    /// Nil for the version that was the cluster's at the target.
+    let major: Int?
+
+    var targetFlag: String {
+        switch target {
+        case .time(let time): "--to-time '\(time)'"
+        case .position(let lsn): "--to-lsn \(lsn)"
+        case .latest: "--latest"
+        }
+    }
+
+    init(_ invocation: Invocation) throws(Problem) {
+        guard ["to-time", "to-lsn", "latest"].count(where: invocation.has) == 1 else {
+            throw Problem(description: "restore: give one of --to-time, --to-lsn and --latest")
+        }
+        if let text = invocation["to-time"] {
+            let read: (time: RestoreTime, assumedZone: String?)
+            do { read = try RestoreTime.read(text) } catch {
+                throw Problem(description: "--to-time \(error)")
+            }
+            (target, assumedZone) = (.time(read.time), read.assumedZone)
+        } else if let text = invocation["to-lsn"] {
+            guard let lsn = LSN(text) else {
+                throw Problem(description: "--to-lsn '\(text)': must be a WAL position such as 0/5000148")
+            }
+            target = .position(lsn)
+        } else {
+            target = .latest
+        }
+        major = invocation["major"].flatMap { Int($0) }
+        if let text = invocation["major"], !(10...99).contains(major ?? 0) {
+            throw Problem(description: "--major '\(text)': must be a major version of PostgreSQL, such as 15")
+        }
+        if invocation["bin-directory"]?.hasPrefix("/") == false {
+            throw Problem(description: "--bin-directory must be an absolute path")
+        }
+        copy = try Self.copy(invocation)
+        if !invocation.has("repository"),
+            let flag = CommandTable.repositoryFlags.first(where: { invocation.has($0.name) })
+        {
+            throw Problem(description: "--\(flag.name): needs --repository")
+        }
+        repository = invocation.has("repository") ? try RepositoryArguments(invocation).repository() : nil
+    }
+
+    private static func copy(_ invocation: Invocation) throws(Problem) -> (directory: String, port: UInt16)? {
+        if invocation.has("new-cluster") {
+            if let flag = ["directory", "port"].first(where: invocation.has) {
+                throw Problem(description: "--\(flag): a new cluster takes that from its settings file")
+            }
+            guard invocation.has("repository") else {
+                throw Problem(description: "--new-cluster: needs --repository, since no agent can name it")
+            }
+            return nil
+        }
+        guard let directory = invocation["directory"], let text = invocation["port"] else {
+            throw Problem(description: "restore: give --directory and --port, or --new-cluster")
+        }
+        guard let port = UInt16(text), port >= 1024 else {
+            throw Problem(description: "--port '\(text)': must be a number from 1024 to 65535")
+        }
+        return (directory, port)
+    }
+}

@@ -1,0 +1,82 @@
+import Backup
+import Platform
+import Postgres
+
+/// The directory of one `matriarch restore`: whether it has room, and what is left of it after a failure.
+struct RestoreWork {
+    /// What a copy leaves to the member's own Postgres on a disk that they share.
+    private static let reserve: UInt64 = 128 << 20
+
+    /// Says which backup and which target. Only the same restore goes on with what a failed one has left.
+    let name: String
+    private let destination: RestoreDestination
+    private let process: RestoreProcess
+    /// The part of the path that was there before.
+    private let existing: String
+    private let room: DiskRoom
+
+    init(
+        _ name: String, into destination: RestoreDestination, by process: RestoreProcess,
+        beside member: PostgresInstance, diskLimit: Int?
+    ) throws {
+        (self.name, self.destination, self.process) = (name, destination, process)
+        (existing, room) = try process.asOperator {
+            let existing = destination.existingPart
+            return (existing, DiskRoom(at: existing, beside: member, limit: diskLimit, keeping: Self.reserve))
+        }
+    }
+
+    private var path: String { destination.path }
+
+    func check(needing bytes: UInt64) throws {
+        if let other = Restore.unfinished(in: path) {
+            guard other != name else { return }
+            throw BackupError("\(path) holds a failed restore of \(other): repeat that one, or remove it")
+        }
+        if let lack = try process.asOperator({ try room.lack(of: bytes, for: "the restore") }) {
+            throw BackupError(lack)
+        }
+    }
+
+    /// Creates the directory. A backup that is copied stays if the work fails by itself, since it may have
+    /// taken hours; otherwise all is taken back.
+    ///
+    /// - Parameter work: gets what to ask whether it shall go on.
+    func run(log: String, _ work: (_ isWanted: () -> Bool) throws -> Void) throws {
+        try process.asOperator {
+            try destination.checkEmpty()
+            try destination.make(for: (process.user.uid, process.user.gid))
+        }
+        // A second restore into the directory must not remove the files of the first.
+        let lock = Files.isDirectory(path) ? try Files.lockDirectory(path) : nil
+        defer { withExtendedLifetime(lock) {} }
+        if lock != nil { try destination.checkEmpty() }
+        var callOff: String?
+        do {
+            guard lock != nil else {
+                throw BackupError("\(OwnUser.name) may not enter the directories above it")
+            }
+            try work {
+                callOff = callOff ?? room.exhaustion.map { "the restore was called off: \($0)" }
+                return callOff == nil && RestoreProcess.isWanted()
+            }
+        } catch {
+            if !RestoreProcess.isWanted() { callOff = "the restore was interrupted" }
+            if callOff == nil, Restore.unfinished(in: path) != nil {
+                throw BackupError(
+                    "\(error)\n\(path) keeps the restore of \(name), and no Postgres runs there. The log of "
+                        + "its replay is \(log). Correct the cause, in the settings files there if need be, "
+                        + "and repeat the command to go on; or remove the directory")
+            }
+            throw BackupError("\(callOff ?? "\(error)")\n\(path): no Postgres runs there\(remove())")
+        }
+    }
+
+    private func remove() -> String {
+        do {
+            try Restore.empty(path)
+            try process.asOperator { try destination.unmake(below: existing) }
+            return ", and what was restored is removed"
+        } catch { return "; remove what is left (\(error))" }
+    }
+}

@@ -1,0 +1,38 @@
+import Backup
+import Config
+import Control
+import Platform
+import Postgres
+import Supervision
+
+/// `matriarch backup verify`.
+struct VerifyCommand {
+    let conversation: Conversation
+    let configuration: Configuration
+
+    func run() -> ExitCode {
+        let meter = RestoreMeter(conversation)
+        var member: String?
+        let reply = conversation.ask(
+            nil, conversation.agentArguments, as: VerifyNews.self,
+            each: { news, _ in
+                guard let news else { return }
+                if news.member != member { meter.tell("restore test on \(news.member)") }
+                if let progress = news.progress { meter.show(progress) }
+                if let refusal = news.refusal { meter.tell("\(news.member) gives up: \(refusal)") }
+                member = news.member
+            })
+        meter.end()
+        guard let result = reply.value?.result else {
+            return reply.then { _ in fail(.refused, Conversation.unreadable) }
+        }
+        if let failure = result.failure {
+            return fail(.refused, "the restore test on \(result.member) failed: \(failure)")
+        }
+        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: result) }
+        conversation.tell(
+            "verified: \(result.member) restored backup \(result.backup ?? "") and replayed WAL to "
+                + "\(result.target ?? .zero)")
+        return .done
+    }
+}

@@ -1,0 +1,192 @@
+import Config
+import Consensus
+import Control
+import Migration
+import Peers
+import Platform
+import Postgres
+import Supervision
+
+/// `matriarchd --adopt`. For a copy of a member's data it also sees to it that this node has nothing left
+/// with which it could reach the origin, or be taken for one of its members.
+struct NodeAdoption {
+    let configuration: Configuration
+    let directory: String
+    /// Nothing is changed.
+    let isCheck: Bool
+    let mayStop: Bool
+
+    /// - Returns: also whether the obstacle is one that an edit of this node's settings removes.
+    func run() -> (report: AdoptionReport, isMisset: Bool) {
+        let bootstraps = configuration.bootstrapExpect == 1
+        guard configuration.nodeKind == .data else {
+            return (AdoptionReport(obstacles: ["node_kind is witness: it holds no data"]), true)
+        }
+        if CopyAdoption.isCopy(directory) {
+            do { return (AdoptionReport(lines: try adoptCopy()), false) } catch {
+                return (AdoptionReport(obstacles: ["\(error)"]), !bootstraps)
+            }
+        }
+        let adoption = Adoption(
+            of: directory, by: configuration.postgresInstance, terms: terms, mayRun: isCheck || mayStop)
+        var report = adoption.report
+        report.obstacles += obstacles(to: adoption).filter { !report.obstacles.contains($0) }
+        report.lines += portNotes(beside: adoption.occupiedPort)
+        guard report.obstacles.isEmpty else { return (report, !adoption.isStandby && !bootstraps) }
+        if isCheck {
+            let how = adoption.occupiedPort == nil ? "" : " with --stop"
+            report.lines.append("nothing was changed; \(directory) can be adopted\(how)")
+            return (report, false)
+        }
+        do {
+            report.lines += try adoption.run().filter { !report.lines.contains($0) }
+            report.lines.append(adoption.isStandby ? Self.joinNote : Self.bootstrapNote)
+        } catch { report.obstacles = ["\(error)"] }
+        return (report, false)
+    }
+
+    private static let bootstrapNote = "now start matriarchd: it bootstraps the cluster from this data"
+    private static let joinNote = "now start matriarchd: it joins the cluster with this data"
+
+    private var terms: AdoptionTerms {
+        var terms = AdoptionTerms()
+        (terms.lease, terms.wantsTLS) = (configuration.leaseDuration, configuration.tls == .on)
+        terms.synchronousMode = configuration.synchronousMode.rawValue
+        (terms.proxyPort, terms.proxySocketDirectory) = (
+            configuration.proxyPort, configuration.proxySocketDirectory
+        )
+        terms.replicationRole = configuration.replicationRole
+        terms.isReplicationPasswordGiven =
+            configuration.replicationPassword != nil
+            || configuration.replicationPasswordFile.map(Files.exists) == true
+        // A password file that can't be read is among the problems of the start.
+        if configuration.operatorPassword != nil
+            || configuration.operatorPasswordFile.map(Files.exists) == true
+        {
+            terms.operatorPassword = try? configuration.credentials().operatorPassword
+        }
+        return terms
+    }
+
+    /// What would keep the agent from starting once the old Postgres is gone.
+    private func obstacles(to adoption: Adoption) -> [String] {
+        var found: [String] = []
+        if !adoption.isStandby {
+            do { try configuration.checkBootstrapsAlone() } catch {
+                found.append("\(error). A former primary joins as a standby once it has a standby.signal")
+            }
+        } else if configuration.bootstrapExpect == 1 {
+            found.append(
+                "\(directory) is the data directory of a standby, which can only join a cluster: adopt the "
+                    + "primary's on its node, and here set peers and leave bootstrap_expect out")
+        } else if let own = adoption.systemIdentifier,
+            let theirs = PeerSystem(configuration: configuration).identifier, theirs != String(own)
+        {
+            found.append(
+                "\(directory) belongs to another system (\(own), the cluster's is \(theirs)): adopt "
+                    + "a standby of the cluster's primary, or start matriarchd without data, and it clones")
+        }
+        do { try configuration.checkNeverRan() } catch { found.append("\(error)") }
+        var moved = configuration
+        moved.dataDirectory = directory
+        return found + moved.startProblems()
+    }
+
+    /// Whatever holds these ports may be stopped together with the old Postgres, so they are no obstacle.
+    private func portNotes(beside occupied: Int?) -> [String] {
+        let ports = [
+            ("postgres_port", configuration.postgresPort), ("proxy_port", configuration.proxyPort),
+            ("http_port", configuration.httpPort), ("peer_port", configuration.peerPort),
+        ]
+        return ports.filter { $0.1 != 0 && $0.1 != occupied }.compactMap { setting, port in
+            configuration.obstacle(to: setting, port).map {
+                "matriarchd will not start while \($0.text): \($0.remedy)"
+            }
+        }
+    }
+
+    // MARK: copies
+
+    private func adoptCopy() throws -> [String] {
+        let instance = configuration.postgresInstance
+        try configuration.checkBootstrapsAlone()
+        let state = try CopiedState.find(in: configuration.stateDirectory)
+        let adoption = CopyAdoption(of: directory, by: instance)
+        let origin = try adoption.check()
+        if let state { try check(state, origin) }
+        if state != nil || !origin.isRecoveredByHand {
+            try checkPeers(origin, state?.document)
+            try checkSecret(origin, state)
+        }
+        if isCheck {
+            return ["nothing was changed; \(directory) is a copy of a member's data, and can be adopted"]
+        }
+        let notes = try state.map { try setAside($0, origin) } ?? []
+        return try withExtendedLifetime(state) {
+            try notes + secretNotes(origin) + passwordNotes + adoption.run() + [Self.bootstrapNote]
+        }
+    }
+
+    private func check(_ state: CopiedState, _ origin: CopyOrigin) throws(StartError) {
+        guard let identifier = state.document?.systemIdentifier else { return }
+        guard identifier == origin.systemIdentifier else { return try configuration.checkNeverRan() }
+        guard state.isTorn else { return }
+        throw StartError(
+            "the state in \(state.path) says that the member was copied during a clone or a rewind: adopt "
+                + "another copy")
+    }
+
+    private func checkPeers(_ origin: CopyOrigin, _ document: ClusterDocument?) throws(StartError) {
+        let members = origin.addresses.union(document?.members.map(\.address) ?? [])
+        let known = configuration.peers.map(\.host).filter(members.contains)
+        guard !known.isEmpty else { return }
+        throw StartError(
+            "peers names members of the cluster that this copy came from (\(known.joined(separator: ", "))), "
+                + "and this node would ask to join it: remove peers here; the nodes that join name this one")
+    }
+
+    private func checkSecret(_ origin: CopyOrigin, _ state: CopiedState?) throws {
+        let path = configuration.clusterSecretPath
+        // The secret in a copied state directory is set aside with it.
+        guard Files.exists(path), state == nil || configuration.clusterSecretFile != nil else { return }
+        let secret = try ClusterSecret.load(path)
+        let rotated = state?.document?.security?.secret
+        guard origin.hasSecret(hexadecimal: secret.hexadecimal) || rotated?.successor(of: secret) != nil
+        else { return }
+        throw StartError(
+            "\(path) holds the secret of the cluster that this copy came from: run 'matriarch secret create "
+                + "--output FILE', and name FILE in cluster_secret_file on all nodes of the new cluster")
+    }
+
+    private func setAside(_ state: CopiedState, _ origin: CopyOrigin) throws -> [String] {
+        let named = [
+            configuration.clusterSecretFile, configuration.operatorPasswordFile,
+            configuration.tlsCertificateFile, configuration.tlsKeyFile, configuration.tlsCAFile,
+            configuration.tlsCAKeyFile,
+        ]
+        let aside = try state.setAside(
+            as: "origin-\(origin.systemIdentifier)", sparing: named.compactMap { $0 })
+        return ["the origin's state, with its keys and passwords, is set aside in \(aside): delete it"]
+    }
+
+    /// Creates the secret where the agent would keep it.
+    private func secretNotes(_ origin: CopyOrigin) throws -> [String] {
+        let path = configuration.clusterSecretPath
+        if configuration.tlsCAFile != nil {
+            return ["if tls_ca_file is the origin's authority, the origin's members accept this node's proof"]
+        }
+        if configuration.clusterSecretFile == nil, !Files.exists(path) {
+            _ = try ClusterSecret.create(path)
+            return ["the new cluster has a new secret, which the nodes that join need: \(path)"]
+        }
+        guard origin.isRecoveredByHand || !origin.knowsSecret else { return [] }
+        return ["if the origin still runs, \(path) must not be its secret, and peers must not name it"]
+    }
+
+    private var passwordNotes: [String] {
+        let given = [configuration.operatorPasswordFile, configuration.replicationPasswordFile]
+            .compactMap { $0 }.filter(Files.exists)
+        return given.map { "the new cluster takes a password from \($0): change it if it is the origin's" }
+            + ["the operator's password will be in \(configuration.operatorPasswordPath)"]
+    }
+}

@@ -1,0 +1,141 @@
+import Config
+import Consensus
+import Glibc
+import Migration
+import Platform
+import Postgres
+import Supervision
+
+/// Takes Matriarch off this node: it ends guard and proxy, makes the data plain, and sets the state aside.
+///
+/// The caller holds the lock of the state directory. Each step may be repeated.
+struct NodeRelease {
+    let configuration: Configuration
+
+    private var instance: PostgresInstance { configuration.postgresInstance }
+
+    /// The guard takes up to a minute to stop a Postgres that it still runs.
+    private static let guardPatience: Int64 = 75_000_000_000
+    private static let proxyPatience: Int64 = 3_000_000_000
+
+    /// Nil on a node without data.
+    func member(of document: ClusterDocument) -> ReleasedMember? {
+        guard configuration.nodeKind == .data, instance.hasData else { return nil }
+        var member = ReleasedMember(
+            configuration.nodeName, of: document, instance: instance, proxyPort: configuration.proxyPort)
+        member.proxySocketDirectory = configuration.proxySocketDirectory
+        member.mayShareMachine = configuration.runtimeDirectory != Self.usualRuntimeDirectory
+        if let certificate = configuration.tlsCertificateFile, let key = configuration.tlsKeyFile,
+            let authorities = configuration.tlsCAFile
+        {
+            member.certificateFiles = .init(certificate: certificate, key: key, authorities: authorities)
+        }
+        return member
+    }
+
+    private static let usualRuntimeDirectory = "/run/matriarch"
+
+    /// From here on the node is released, whatever fails afterwards.
+    func begin(_ document: ClusterDocument) throws {
+        try instance.forgetRelease()
+        let kept = member(of: document).map { ReleasedData($0).unusedKeepingPlace }
+        try ReleaseMark(document: document, kept: kept).write(configuration)
+    }
+
+    /// Does what is left of a release that has begun.
+    ///
+    /// - Returns: what the operator must know, and what to type.
+    func finish() throws -> [String] {
+        guard var mark = try ReleaseMark.read(configuration) else {
+            return try ["\(configuration.nodeName) is released"] + instance.releaseNotes()
+        }
+        if let document = mark.document {
+            try endSidecars()
+            mark = ReleaseMark(lines: try makePlain(document, keepingIn: mark.kept))
+            try mark.write(configuration)
+        }
+        try setStateAside()
+        return mark.lines ?? []
+    }
+
+    private func makePlain(_ document: ClusterDocument, keepingIn kept: String?) throws -> [String] {
+        let (name, disable) = (configuration.nodeName, "  systemctl disable matriarchd")
+        guard let kept else {
+            return ["\(name) is released; it has no data", "On this machine, run:", disable]
+        }
+        guard let member = member(of: document) else {
+            throw StartError("data_directory = '\(instance.dataDirectory)' is empty: put the data back")
+        }
+        let notes = try ReleasedData(member).run(keepingIn: kept)
+        let words = [
+            instance.binDirectory + "/pg_ctl", instance.dataDirectory, instance.dataDirectory + ".log",
+        ]
+        .map(\.shellWord)
+        let start = "  sudo -u \(OwnUser.name) \(words[0]) -D \(words[1]) -l \(words[2]) start"
+        let passwords =
+            "The passwords of \(document.credentials.operatorRole) and "
+            + "\(document.credentials.replicationRole) are in \(configuration.stateDirectory)"
+        return ["\(name) is released: it is \(member.role). Nothing fails over any more"]
+            + (notes + [passwords]).map { "- \($0)" }
+            + [
+                "On each machine, run this (on a witness only the first), or hand over to another manager:",
+                disable, start,
+            ]
+    }
+
+    /// `adopt` takes only a node without a state.
+    private func setStateAside() throws {
+        let promise = configuration.runtimeDirectory + "/promise.json"
+        if Files.exists(promise) { try Files.removeDurably(promise) }
+        for slot in configuration.stateSlots {
+            try Files.move(slot, to: slot + ".released")
+            try Files.syncDirectory(configuration.stateDirectory)
+        }
+    }
+
+    // MARK: guard and proxy
+
+    var guardProcess: ProcessTable.Entry? {
+        Self.listener(GuardProgram.socketPath(runtimeDirectory: configuration.runtimeDirectory))
+    }
+
+    /// systemd starts both again, and then they find the mark and exit for good.
+    private func endSidecars() throws {
+        let proxy = Self.listener(configuration.runtimeDirectory + "/proxy.sock")
+        for (entry, patience) in [(proxy, Self.proxyPatience), (guardProcess, Self.guardPatience)] {
+            guard let entry, let process = try ProcessHandle(entry) else { continue }
+            for signal in [SIGTERM, SIGKILL] where !process.hasEnded {
+                try process.signal(signal)
+                _ = process.waitUntilGone(until: BootClock.now() + patience)
+            }
+        }
+    }
+
+    private static func listener(_ path: String) -> ProcessTable.Entry? {
+        guard let socket = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
+        defer { close(socket) }
+        return (try? Sockets.peerCredentials(socket)).flatMap { ProcessTable.entry($0.pid) }
+    }
+
+    // MARK: afterwards
+
+    /// Why the agent does not start, and how to come back.
+    var refusal: String {
+        let mark = ReleaseMark.path(configuration)
+        let data = instance.dataDirectory.shellWord
+        let way =
+            instance.hasData
+            ? "run `matriarch adopt --stop \(data)`, on the primary first"
+            : "adopt the data where it is now (`matriarch adopt`), or delete \(mark) to start without data"
+        return "this node was released, and matriarchd leaves its Postgres alone: run `systemctl disable "
+            + "matriarchd`. To come back, \(way)"
+    }
+
+    /// Removes the marks of a release, once the data is adopted again.
+    func forget() throws {
+        guard configuration.stateSlots.isEmpty, instance.hasAdoptedData else { return }
+        try instance.forgetRelease()
+        let mark = ReleaseMark.path(configuration)
+        if Files.exists(mark) { try Files.removeDurably(mark) }
+    }
+}

@@ -1,0 +1,110 @@
+import Config
+import Consensus
+import Control
+import FoundationEssentials
+import Glibc
+import Migration
+import Platform
+import Postgres
+import Supervision
+
+/// `matriarchd --release`: releases this node by its state file, while no agent runs.
+///
+/// It exits with 75 while an agent runs. Where the cluster has not agreed to the release and `--yes` is
+/// missing, it prints what it would do and exits with 64.
+struct ReleaseProgram {
+    private let configuration: Configuration
+    private let modifiers: Set<AgentArguments.Modifier>
+
+    static func run(_ asked: AgentArguments) -> Int32 {
+        do {
+            switch Configuration.read(Program.sources(asked)) {
+            case .refused(let errors):
+                for error in errors { StandardOutput.complain("matriarchd: \(error)\n") }
+                return ExitCode.configuration.rawValue
+            case .ok(let configuration, _):
+                return try ReleaseProgram(configuration: configuration, modifiers: asked.modifiers).run()
+                    .rawValue
+            }
+        } catch let held as FileLock.Held {
+            StandardOutput.complain("matriarchd: an agent uses the state directory (\(held))\n")
+            return ExitCode.tryAgain.rawValue
+        } catch {
+            StandardOutput.complain("matriarchd: \(error)\n")
+            return ExitCode.refused.rawValue
+        }
+    }
+
+    private func run() throws -> ExitCode {
+        let directory = configuration.stateDirectory
+        // Root would leave files that Postgres can't read.
+        let owners = [directory, configuration.dataDirectory].compactMap { try? Files.owner(of: $0).uid }
+        let isShutOut = access(directory, R_OK) != 0 && errno == EACCES
+        guard geteuid() != 0, !isShutOut, owners.allSatisfy({ $0 == geteuid() }) else {
+            StandardOutput.complain(
+                "matriarchd: run `matriarch release` as root or as the owner of \(directory)\n")
+            return .notPermitted
+        }
+        let lock = Files.isDirectory(directory) ? try Files.lock(directory + "/lock") : nil
+        return try withExtendedLifetime(lock) { try release() }
+    }
+
+    private func release() throws -> ExitCode {
+        let (release, isCheck) = (NodeRelease(configuration: configuration), modifiers.contains(.check))
+        if configuration.isReleased {
+            guard isCheck else { return say(try release.finish()) }
+            let isDone = try ReleaseMark.read(configuration)?.document == nil
+            return say(["\(configuration.nodeName) is released" + (isDone ? "" : ", but not plain yet")])
+        }
+        let state = try loadState()
+        guard let document = state.hard.committed?.document else {
+            throw StartError("this node has never been in a cluster: there is nothing to release")
+        }
+        let plan = try plan(release, document, state)
+        if isCheck { return say(plan) }
+        guard document.isReleased || modifiers.contains(.yes) else {
+            _ = say(plan)
+            StandardOutput.complain("matriarchd: nothing was changed: say --yes to agree\n")
+            return .usage
+        }
+        try release.begin(document)
+        return say(try release.finish())
+    }
+
+    private func plan(_ release: NodeRelease, _ document: ClusterDocument, _ state: DurableState) throws
+        -> [String]
+    {
+        guard let member = release.member(of: document) else {
+            return ["\(configuration.nodeName) has no data: matriarchd ends there"]
+        }
+        if let parent = configuration.postgresInstance.postmasterParent, parent != release.guardProcess?.pid {
+            throw StartError("somebody has started Postgres in \(configuration.dataDirectory): stop it first")
+        }
+        let warnings = document.isReleased ? [] : try ReleaseByHand(member, state).check()
+        return try ["\(configuration.nodeName) becomes \(member.role)"] + ReleasedData(member).preview()
+            + warnings
+    }
+
+    private func loadState() throws -> DurableState {
+        let directory = configuration.stateDirectory
+        guard !configuration.stateSlots.isEmpty else {
+            throw StartError(
+                "there is no state in \(directory), so there is nothing to release"
+            )
+        }
+        var file = TwoSlotFile(directory: directory)
+        guard case .loaded(let bytes, _, _) = try file.load() else {
+            throw StartError("the state in \(directory) is damaged, so this node's role is not known")
+        }
+        let state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
+        guard state.member.name == configuration.nodeName else {
+            throw StartError("the state in \(directory) belongs to node_name = '\(state.member)'")
+        }
+        return state
+    }
+
+    private func say(_ lines: [String]) -> ExitCode {
+        StandardOutput.say(lines.map { $0 + "\n" }.joined())
+        return .done
+    }
+}
