@@ -33,7 +33,7 @@ reproducible: build  ## the package has the bytes of one built in another clone 
 	@package=$$($(OTHER)/packaging/debian/build $(OTHER)/$(BIN) $(OTHER)) && ours=$$(packaging/debian/build $(BIN)) && \
 		cmp "$$package" "$$ours" && echo "the same bytes: $${ours##*/}"
 
-demo: demo-programs  ## a herd of three on this machine: loss, return, switchover, restore; KEEP=1 leaves it running, PG_MAJOR=18
+demo: demo-programs  ## a cluster of three on this machine: loss, return, switchover, restore; KEEP=1 leaves it running, PG_MAJOR=18
 	$(BIN)/matriarch-lab demo $(if $(KEEP),--keep)
 
 demo-regions: demo-programs  ## nine nodes in five regions on this machine: the leadership goes to another one and back
@@ -55,7 +55,7 @@ lint:                ## formatting, as .swift-format says, of the files that hav
 simulate: build      ## the deciding code in a hostile simulated world; SEED=7 traces one, SEEDS=1..5000 runs many
 	nice -n 19 $(BIN)/matriarch-simulate $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-nemesis: build postgres ## a real herd is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1, as root
+nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1, as root
 	$(if $(OPERATOR),scripts/postgres 18 $(if $(PG_MAJOR),,&& scripts/postgres-minors))
 	$(BIN)/matriarch-nemesis $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(NODES),--nodes $(NODES)) $(if $(ARCHIVE),--archive) $(if $(OPERATOR),--operator) \
@@ -72,7 +72,7 @@ jepsen: build postgres ## the faults and the workload of Patroni's Jepsen suite,
 fuzz:                ## what outsiders can say, given to what reads it; SECONDS=600 for each, READERS='peer client', KEEP=1
 	@scripts/fuzz $(or $(SECONDS),600) $(READERS)
 
-sanitize: build postgres ## the suites and real herds, under the address sanitizer and then the thread sanitizer
+sanitize: build postgres ## the suites and real clusters, under the address sanitizer and then the thread sanitizer
 	@scripts/dependencies clients
 	@scripts/sanitize
 

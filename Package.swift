@@ -11,8 +11,8 @@ let strict: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
 ]
 
-/// For code that mostly waits for processes, sockets and disks. Specializing and inlining the standard library's
-/// generics there would take two thirds of its build (docs/decisions/0017-what-is-optimized.md).
+/// For code that mostly waits for processes, sockets and disks. Specializing and inlining the standard
+/// library's generics there would take two thirds of its build (docs/decisions/0017-what-is-optimized.md).
 let waiting =
     strict + [
         .unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))
@@ -27,7 +27,8 @@ func library(
 
 let isFuzzing = Context.environment["MATRIARCH_FUZZ"] != nil
 
-/// For what simulations spend their time in, tests of it too. The fuzzer is spared the minutes of building so.
+/// For what simulations spend their time in, tests of it too. The fuzzer is spared the minutes of building
+/// so.
 let fast = strict + (isFuzzing ? [] : [.unsafeFlags(["-O"], .when(configuration: .debug))])
 
 /// A program; `matriarchd` lives in Sources/matriarchd.
@@ -186,7 +187,8 @@ let package = Package(
     cLanguageStandard: .gnu11
 )
 
-// `swift build` takes one product or all. For the demo all are built at once, but for those that it never runs.
+// `swift build` takes one product or all. For the demo all are built at once, but for those that it never
+// runs.
 if Context.environment["MATRIARCH_DEMO"] != nil {
     let unused = ["Simulator", "matriarch-simulate", "Nemesis", "matriarch-nemesis"]
     package.targets.removeAll { $0.isTest || unused.contains($0.name) }

@@ -84,7 +84,7 @@ public struct BackupPlanner: Sendable {
         let begun = owed ?? catalog.unfinished
         if let next, begun != .full { return Due(kind: next, reason: "it is due", isRepair: false) }
         if let begun { return Due(kind: begun, reason: "the last one was not completed") }
-        guard schedule.isAutomatic, let gap = catalog.trouble else { return nil }
+        guard schedule.isAutomatic, let gap = catalog.failure else { return nil }
         return Due(kind: .differential, reason: gap)
     }
 
@@ -108,7 +108,7 @@ public struct BackupPlanner: Sendable {
 
 extension BackupCatalog {
     /// Why no restore reaches the present, although there are backups.
-    public var trouble: String? {
+    public var failure: String? {
         if let openGap { return openGap.description }
         guard newest == nil, let last = backups.last else { return nil }
         return "no backup can be restored: \(last.label) is not on the cluster's timeline history"
@@ -122,7 +122,7 @@ extension BackupCatalog {
         record.newest = newest.map { .init(label: $0.label, ended: $0.ended) }
         // Later backups build on a full one also when its own WAL is gone.
         record.newestFull = backups.last { $0.kind == .full }.map { .init(label: $0.label, ended: $0.ended) }
-        (record.restorableFrom, record.gap) = (spans.first?.from.time, trouble)
+        (record.restorableFrom, record.gap) = (spans.first?.from.time, failure)
         return record
     }
 }

@@ -27,7 +27,7 @@ public struct SettingLine: Sendable {
         bytes = Array(line)
         var rest = line
         func isAtEnd() -> Bool {
-            rest = rest.drop { $0 <= UInt8(ascii: " ") }
+            rest = rest.drop { " \t\r".utf8.contains($0) }
             return rest.isEmpty || rest.first == UInt8(ascii: "#")
         }
         let isEmpty = isAtEnd()

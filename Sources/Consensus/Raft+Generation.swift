@@ -16,10 +16,10 @@ extension Raft {
 
     /// How long whoever heard a leader keeps out of a new generation: long enough for the others to elect
     /// one, if they can.
-    public var patienceForLeader: Duration { timings.promise * 3 }
+    public var timeoutForLeader: Duration { timings.promise * 3 }
 
     /// No leader was heard for so long that there is none, and no majority to elect one.
-    public var isForsaken: Bool { !isLeader && now - lastHeard >= patienceForLeader }
+    public var isForsaken: Bool { !isLeader && now - lastHeard >= timeoutForLeader }
 
     /// Begins a generation with `document`, whatever the voters of before would say to it.
     ///

@@ -189,13 +189,13 @@ extension Raft {
 }
 
 /// Why a proposal is not taken (protocol: The register; Voter changes).
-public enum ProposalObjection: String, Hashable, Sendable {
+public enum ProposalRefusal: String, Hashable, Sendable {
     case notLeader, noOwnCommit, inFlight, illegalVoterStep
 }
 
 extension Raft {
     /// Why `.propose(document)` would be ignored now; nil when it would be taken.
-    public func objection(to document: Document) -> ProposalObjection? {
+    public func refusal(to document: Document) -> ProposalRefusal? {
         guard isLeader, let voters = register.voters else { return .notLeader }
         guard hasOwnCommit else { return .noOwnCommit }
         guard register.accepted == register.committed else { return .inFlight }
@@ -203,7 +203,7 @@ extension Raft {
     }
 
     mutating func propose(_ document: Document) {
-        guard objection(to: document) == nil, case .leader(var leader) = role, let lease = register.lease
+        guard refusal(to: document) == nil, case .leader(var leader) = role, let lease = register.lease
         else { return }
         guard document.lease < lease else { return put(document) }
         var announcement = Announcement(

@@ -19,17 +19,17 @@ extension Metric {
         Metric("matriarch_archive_rpo_seconds", .gauge, "The most that losing all members would cost now.") {
             $0.report.status.archive?.lag?.rpoSeconds.map(Double.init)
         },
-        trouble("matriarch_archive_gap", "1 while the archive lacks WAL after the newest backup.") {
+        failure("matriarch_archive_gap", "1 while the archive lacks WAL after the newest backup.") {
             $0.record?.gap
         },
-        trouble("matriarch_backup_failing", "1 when the last backup failed, or the repository can't be read.")
+        failure("matriarch_backup_failing", "1 when the last backup failed, or the repository can't be read.")
         {
             $0.record?.failure
         },
-        trouble("matriarch_backup_overdue", "1 while the newest backup is older than the schedule allows.") {
+        failure("matriarch_backup_overdue", "1 while the newest backup is older than the schedule allows.") {
             $0.record?.overdue
         },
-        trouble("matriarch_backup_verify_failed", "1 when the last restore test failed.") {
+        failure("matriarch_backup_verify_failed", "1 when the last restore test failed.") {
             $0.verification?.failure
         },
         time("matriarch_backup_last_timestamp_seconds", "When the newest backup that can be restored ended.")
@@ -48,7 +48,7 @@ extension Metric {
         },
     ]
 
-    private static func trouble(
+    private static func failure(
         _ name: String, _ help: String, text: @escaping @Sendable (BackupStatus) -> String?
     ) -> Metric {
         Metric(name, .gauge, help) { $0.report.status.backup.map { text($0) == nil ? 0 : 1 } }

@@ -9,7 +9,7 @@ struct Exposition {
         guard !samples.isEmpty else { return }
         head(metric.name, metric.kind, metric.help)
         let status = scrape.report.status
-        let own = metric.isOfHerd ? [("cluster", status.cluster), ("node", status.node)] : []
+        let own = metric.isOfCluster ? [("cluster", status.cluster), ("node", status.node)] : []
         for sample in samples { line(metric.name + sample.suffix, own + sample.labels, sample.value) }
     }
 

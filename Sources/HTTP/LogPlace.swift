@@ -15,13 +15,13 @@ public typealias LogSource =
 /// `/lsn` and `/lsn/wait`: reading one's own writes from a standby.
 enum LogPlace {
     /// For the place as it is: Postgres answers at once or hangs.
-    private static let patience: Int64 = 2_000_000_000
+    private static let timeout: Int64 = 2_000_000_000
     private static let (usual, longest): (Int64, Int64) = (5_000_000_000, 60_000_000_000)
 
     static let endpoints = [
         HTTPEndpoint(
             "/lsn", summary: "the LSN of this node: written on a primary, replayed on a standby",
-            question: { request in LogQuestion(target: nil, deadline: request.now + patience) }),
+            question: { request in LogQuestion(target: nil, deadline: request.now + timeout) }),
         HTTPEndpoint(
             "/lsn/wait", summary: "200 once lsn=0/5000148 is reached here, 504 when not within timeout=2s",
             question: waiting),

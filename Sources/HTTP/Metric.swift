@@ -38,7 +38,7 @@ struct Metric: Sendable {
     let samples: @Sendable (Scrape) -> [Sample]
 
     /// Those have the labels `cluster` and `node` too.
-    var isOfHerd: Bool { name.hasPrefix("matriarch_") }
+    var isOfCluster: Bool { name.hasPrefix("matriarch_") }
 
     /// One number without labels.
     init(_ name: String, _ kind: Kind, _ help: String, value: @escaping @Sendable (Scrape) -> Double?) {

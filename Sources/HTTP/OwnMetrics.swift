@@ -3,7 +3,7 @@ internal import Supervision
 
 /// Matriarch's own metrics. Those of Postgres are in `PostgresView.all`.
 extension Metric {
-    static let all = node + herd + backups + events + proxy + copy + process
+    static let all = node + cluster + backups + events + proxy + copy + process
 
     private static let node = [
         Metric("matriarch_info", .gauge, "Always 1; the labels identify the node.", labels: infoLabels) {
@@ -68,7 +68,7 @@ extension Metric {
 
     private static let infoLabels = ["region", "agent_version", "postgres_version"]
 
-    private static let herd = [
+    private static let cluster = [
         Metric("matriarch_term", .gauge, "The newest term that this node knows; each election makes one.") {
             scrape in Double(scrape.report.status.term)
         },

@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// `/ui`: the herd for people, whole without JavaScript. With it the page asks for itself each second and
+/// `/ui`: the cluster for people, whole without JavaScript. With it the page asks for itself each second and
 /// puts in what has changed, so that there is one place where it is drawn.
 struct Page {
     let report: HTTPReport
@@ -42,7 +42,7 @@ struct Page {
         <main>
         <div aria-live="polite">\(verdictBox)</div>
         \(facts)
-        \(herd)
+        \(cluster)
         \(why)
         \(events)
         </main>

@@ -55,7 +55,7 @@ extension Translation {
             key: "cluster_secret_file", value: secretFile ?? "/etc/matriarch/cluster.secret",
             comment: "matriarch secret create writes it: copy it to every member")
         let peers = Line(key: "peers", value: others, comment: origin)
-        let isKnown = !others.isEmpty && objection(to: [secret, peers]) == nil
+        let isKnown = !others.isEmpty && refusal(to: [secret, peers]) == nil
         if secretFile != nil { set([secret]) } else { suggest(secret.key, secret.value, secret.comment) }
         if isKnown, secretFile != nil {
             set([peers])

@@ -55,12 +55,12 @@ public struct Translation: Encodable, Sendable {
 
     /// Takes the lines if matriarchd would, beside those that are there. Otherwise a remark says why not.
     mutating func set(_ lines: [Line]) {
-        guard let (key, problem) = objection(to: lines) else { return settings += lines }
+        guard let (key, problem) = refusal(to: lines) else { return settings += lines }
         let line = lines.first { $0.key == key } ?? lines[0]
         remark(.attention, line.comment, "NOT taken over: set \(line.key) yourself. \(problem)")
     }
 
-    func objection(to lines: [Line]) -> (key: String?, problem: String)? {
+    func refusal(to lines: [Line]) -> (key: String?, problem: String)? {
         if let line = lines.first(where: { $0.value.unicodeScalars.contains(where: \.isUnprintable) }) {
             return (line.key, "The value has a line break, a control character, or bytes that are not UTF-8.")
         }

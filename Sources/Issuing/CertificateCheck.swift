@@ -14,11 +14,11 @@ public enum CertificateCheck {
     /// - Parameter key: nil for a key that only Postgres can unlock.
     public static func problem(certificate: String, key: String?) -> Problem? {
         var reason = [CChar](repeating: 0, count: 256)
-        let trouble =
+        let failure =
             if let key { certificate_check_files(certificate, key, &reason, reason.count) } else {
                 certificate_check_files(certificate, nil, &reason, reason.count)
             }
-        switch UInt32(bitPattern: trouble) {
+        switch UInt32(bitPattern: failure) {
         case PEER_TLS_SOUND.rawValue: return nil
         case PEER_TLS_BAD_KEY.rawValue: return .key
         case PEER_TLS_OTHER_KEY.rawValue: return .mismatch

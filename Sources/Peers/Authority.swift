@@ -40,15 +40,15 @@ struct Authority {
 
     private func sign(_ order: certificate_order, _ name: String, seed: [UInt8]) throws(Trouble) -> KeyPair {
         var out = [UInt8](repeating: 0, count: 16 * 1024)
-        let trouble = certificates.withText { certificates in
+        let failure = certificates.withText { certificates in
             key.withText { key in
                 var order = order
                 (order.authorities, order.authority_key) = (certificates, key)
                 return certificate_issue(order, name, seed, &out, Int32(out.count))
             }
         }
-        guard trouble == 0, let border = out.firstRange(of: "-----BEGIN PRIVATE".utf8)?.lowerBound else {
-            throw Trouble(code: UInt32(bitPattern: trouble))
+        guard failure == 0, let border = out.firstRange(of: "-----BEGIN PRIVATE".utf8)?.lowerBound else {
+            throw Trouble(code: UInt32(bitPattern: failure))
         }
         return KeyPair(certificate: Array(out[..<border]), key: Array(out[border...].prefix { $0 != 0 }))
     }

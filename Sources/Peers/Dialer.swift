@@ -31,7 +31,7 @@ final class Dialer {
     private(set) var failures: Set<String> = []
     private static let maxFailures = 8
     /// Of the last attempt, while there is no link.
-    var trouble: PeerTrouble?
+    var failure: PeerFailure?
     var isLookingUp = false
     private(set) var lookedUp: Int64?
     private var nextAddress = 0
@@ -78,7 +78,7 @@ final class Dialer {
         if let place = addresses.firstIndex(of: address) { nextAddress = place }
         attempts = 0
         failures = []
-        trouble = nil
+        failure = nil
     }
 
     /// Whether this reason is a new one. Reasons take turns while a machine boots or a network heals.

@@ -56,8 +56,8 @@ public struct PeerCertificate: Sendable {
         (self.source, self.holder, obtained) = (source, holder, now)
         do {
             (pair, authorities) = try Self.obtain(source, for: holder, at: now)
-        } catch let trouble as Authority.Trouble {
-            throw CertificateError(source, holder.name, trouble: trouble.code, reason: "it can't sign")
+        } catch let failure as Authority.Trouble {
+            throw CertificateError(source, holder.name, failure: failure.code, reason: "it can't sign")
         }
         let context = try TLSContext(proof: Proof(certificate: self))
         end = context.end ?? 0

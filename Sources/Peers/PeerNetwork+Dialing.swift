@@ -127,7 +127,7 @@ extension PeerNetwork {
             dialer.dialled = address
             setConnectDeadline(of: link, dialer.connectLimit(limits))
         } catch {
-            dialer.trouble = .noAnswer(error.reason)
+            dialer.failure = .noAnswer(error.reason)
             tellFailure(dialer, error.reason)
             retryLater(dialer)
         }
@@ -167,7 +167,7 @@ extension PeerNetwork {
         resolver.resolve(endpoint.host, port: endpoint.port) { [weak self, weak dialer] answer in
             guard let self, let dialer else { return }
             if let failure = answer.failure {
-                if answer.addresses.isEmpty { dialer.trouble = .noAddress(failure) }
+                if answer.addresses.isEmpty { dialer.failure = .noAddress(failure) }
                 self.tellFailure(dialer, failure)
             }
             let isFirst = dialer.addresses.isEmpty && !answer.addresses.isEmpty

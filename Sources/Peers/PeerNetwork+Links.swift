@@ -158,13 +158,13 @@ extension PeerNetwork: LinkOwner {
             if lived >= limits.longestRetry.nanoseconds { dialer.forgetFailures() }
             dialer.openedAt = nil
             if peer == nil, case .lost(let reason) = end {
-                dialer.trouble = .noAnswer(reason)
+                dialer.failure = .noAnswer(reason)
                 tellFailure(dialer, reason)
             }
             switch end {
             case .oneself: dialer.standing = .oneself
             case .refused(let reason):
-                dialer.trouble = .refused(reason)
+                dialer.failure = .refused(reason)
                 retry(dialer, after: waitAfterRefusal(of: link, dialer))
             case .lost, .dropped: retryLater(dialer)
             }

@@ -4,11 +4,11 @@ public struct PeerPlace: Equatable, Sendable {
     /// Who answers there.
     public var peer: String?
     /// Why nobody does; nil also while the first attempt is under way.
-    public var trouble: PeerTrouble?
+    public var failure: PeerFailure?
 }
 
 /// Why the last attempt to reach a peer failed.
-public enum PeerTrouble: Equatable, Sendable, CustomStringConvertible {
+public enum PeerFailure: Equatable, Sendable, CustomStringConvertible {
     /// Its name leads nowhere.
     case noAddress(String)
     case noAnswer(String)
@@ -29,15 +29,15 @@ extension PeerNetwork {
         var endpoints = [target.endpoint]
         if target.isGroup, let group = groups[target.endpoint] {
             if group.members.isEmpty {
-                let trouble = group.failure.map(PeerTrouble.noAddress)
-                return [PeerPlace(endpoint: group.endpoint, trouble: trouble)]
+                let failure = group.failure.map(PeerFailure.noAddress)
+                return [PeerPlace(endpoint: group.endpoint, failure: failure)]
             }
             endpoints = group.members
         }
         return endpoints.compactMap { dialers[$0] }.filter { $0.standing != .oneself }.map { dialer in
             var place = PeerPlace(endpoint: dialer.endpoint, peer: dialer.link?.peer?.name)
             if case .duplicate(let peer) = dialer.standing { place.peer = peer.name }
-            if place.peer == nil { place.trouble = dialer.trouble }
+            if place.peer == nil { place.failure = dialer.failure }
             return place
         }
     }

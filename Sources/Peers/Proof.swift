@@ -18,7 +18,7 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
 
     init(_ description: String) { self.description = description }
 
-    init(_ source: PeerCertificate.Source, _ name: String, trouble: UInt32, reason: String) {
+    init(_ source: PeerCertificate.Source, _ name: String, failure: UInt32, reason: String) {
         let (own, key, authorities): (String, String, String)
         switch source {
         case .files(let ownPath, let keyPath, let authoritiesPath):
@@ -35,7 +35,7 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
             return
         }
         description =
-            switch trouble {
+            switch failure {
             case PEER_TLS_BAD_CERTIFICATE.rawValue:
                 "\(own): it must begin with this node's certificate in PEM form (\(reason))"
             case PEER_TLS_BAD_KEY.rawValue:

@@ -27,7 +27,7 @@ final class TLSContext {
         guard let certificate = proof.certificate else { return }
         var end: Int64 = 0
         let name = certificate.holder.name
-        let trouble = certificate.pair.certificate.withText { own in
+        let failure = certificate.pair.certificate.withText { own in
             certificate.pair.key.withText { key in
                 certificate.authorities.withText { authorities in
                     peer_tls_use_certificate(made, own, key, authorities, name, &end, &reason, reason.count)
@@ -35,9 +35,9 @@ final class TLSContext {
             }
         }
         self.end = end
-        if trouble != Int32(PEER_TLS_SOUND.rawValue) {
+        if failure != Int32(PEER_TLS_SOUND.rawValue) {
             throw CertificateError(
-                certificate.source, name, trouble: UInt32(bitPattern: trouble), reason: text(of: reason))
+                certificate.source, name, failure: UInt32(bitPattern: failure), reason: text(of: reason))
         }
     }
 

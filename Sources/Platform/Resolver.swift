@@ -74,7 +74,7 @@ public final class Resolver {
 
     private func remember(_ host: String, _ addresses: [SocketAddress]) {
         guard let content = memory?.learn(host, addresses), let path = memory?.path else { return }
-        let trouble: (String) -> Void = {
+        let warn: (String) -> Void = {
             Log.warning("addresses are not kept for the next start", [("reason", $0)])
         }
         do {
@@ -82,10 +82,10 @@ public final class Resolver {
                 do throws(SystemError) { try Files.replaceDurably(path, content) } catch { return "\(error)" }
                 return ""
             } then: { reason in
-                if !reason.isEmpty { trouble(reason) }
+                if !reason.isEmpty { warn(reason) }
             }
         } catch {
-            trouble("\(error)")
+            warn("\(error)")
         }
     }
 

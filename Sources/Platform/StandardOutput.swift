@@ -33,7 +33,7 @@ public enum StandardOutput {
         return String(result)
     }
 
-    public static func say(_ text: String) { write(text, to: STDOUT_FILENO) }
+    public static func write(_ text: String) { write(text, to: STDOUT_FILENO) }
     public static func complain(_ text: String) { write(text, to: STDERR_FILENO) }
 
     /// Whether a person's terminal is there.

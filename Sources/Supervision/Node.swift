@@ -372,7 +372,7 @@ public struct Node: Sendable {
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
-        case .tendSlots(let care): beginSlotRound(care)
+        case .maintainSlots(let care): beginSlotRound(care)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
             .upgrade:
             break
@@ -385,7 +385,7 @@ public struct Node: Sendable {
 
     private mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
         postgresReported(outcome.report)
-        let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.trouble
+        let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.failure
         let succeeded = outcome.result == .done
         guard let job = jobs.finished(id, error: error, at: now) else { return }
         // A stop ends the sessions of what runs beside it.
@@ -414,7 +414,7 @@ public struct Node: Sendable {
         case .clone: concludeClone(outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)
-        case .tendSlots:
+        case .maintainSlots:
             slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
             if outcome.hasLostHold { recordLostHold() }
         case .archive: concludeArchiveRound(outcome)

@@ -8,7 +8,7 @@ enum CommandLineProgram {
         // Not only taken from the parser, which may refuse the command line.
         var wantsJSON = arguments.prefix { $0 != "--" }.contains("--json")
         let code = run(arguments, wantsJSON: &wantsJSON)
-        if wantsJSON, let failure = Transcript.failure(code) { StandardOutput.say(jsonOf: failure) }
+        if wantsJSON, let failure = Transcript.failure(code) { StandardOutput.write(jsonOf: failure) }
         return code.rawValue
     }
 
@@ -16,9 +16,9 @@ enum CommandLineProgram {
         let parsed: ParsedArguments
         do { parsed = try ArgumentParser.parse(arguments) } catch { return fail(.usage, "\(error)") }
         switch parsed {
-        case .help(let text): StandardOutput.say(text)
-        case .version where wantsJSON: StandardOutput.say(jsonOf: ["version": Release.version])
-        case .version: StandardOutput.say("matriarch \(Release.version)\n")
+        case .help(let text): StandardOutput.write(text)
+        case .version where wantsJSON: StandardOutput.write(jsonOf: ["version": Release.version])
+        case .version: StandardOutput.write("matriarch \(Release.version)\n")
         case .run(let invocation):
             wantsJSON = invocation.wantsJSON
             return run(invocation)

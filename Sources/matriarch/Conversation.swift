@@ -55,7 +55,7 @@ struct Conversation {
     {
         let reply = ask(nil, agentArguments, as: type, silence: silence)
         if invocation.wantsJSON, let json = reply.json {
-            StandardOutput.say(json: json)
+            StandardOutput.write(json: json)
             return .done
         }
         reply.value.map(print)
@@ -81,13 +81,13 @@ struct Conversation {
     }
 
     func show(_ accepted: Accepted) {
-        if invocation.wantsJSON { return StandardOutput.say(json: accepted.json) }
+        if invocation.wantsJSON { return StandardOutput.write(json: accepted.json) }
         accepted.answer.lines.forEach(tell)
     }
 
     /// Prints a line for people, unless `--json` reserves stdout for its one value.
     func tell(_ line: String) {
-        if !invocation.wantsJSON { StandardOutput.say(line + "\n") }
+        if !invocation.wantsJSON { StandardOutput.write(line + "\n") }
     }
 
     /// A request that only tests the caller's permission; the control socket has no command for that. An
@@ -173,16 +173,16 @@ struct StatusPoller {
 
 extension StandardOutput {
     /// Prints the agent's JSON unchanged, on one line.
-    static func say(json: some Collection<UInt8>) {
+    static func write(json: some Collection<UInt8>) {
         Transcript.noteJSON()
-        say(String(decoding: json, as: UTF8.self) + "\n")
+        write(String(decoding: json, as: UTF8.self) + "\n")
     }
 
-    static func say(lines: [String]) { if !lines.isEmpty { say(lines.joined(separator: "\n") + "\n") } }
+    static func write(lines: [String]) { if !lines.isEmpty { write(lines.joined(separator: "\n") + "\n") } }
 
     /// Prints a value of the command line in the same JSON format as the agent uses.
-    static func say(jsonOf value: some Encodable) {
-        do { say(json: try JSON.bytes(of: value)) } catch {
+    static func write(jsonOf value: some Encodable) {
+        do { write(json: try JSON.bytes(of: value)) } catch {
             warn("the answer can't be encoded as JSON: \(error)")
         }
     }

@@ -57,7 +57,7 @@ struct Rotation {
             } else {
                 let progress = try progress()
                 if progress.isStored { return (status, progress) }
-                lacking = "this node has not written its file" + (progress.trouble.map { ": \($0)" } ?? "")
+                lacking = "this node has not written its file" + (progress.failure.map { ": \($0)" } ?? "")
             }
             return nil
         }

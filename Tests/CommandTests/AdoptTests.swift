@@ -5,10 +5,10 @@ import TestSupport
 import Testing
 
 extension BadInput {
-    @Suite("A cluster that begins with existing data", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("A cluster that begins with existing data", .serialized, .requiresPostgres, .requiresCluster)
     struct AdoptTests {
         /// A stopped Postgres that was promoted before: its timeline is 2.
-        private static func database(in directory: String, beside node: HerdNode) throws {
+        private static func database(in directory: String, beside node: ClusterNode) throws {
             let machine = try Machine()
             func run(_ program: String, _ words: [String]) throws {
                 try Tool.run(machine.asPostgres + ["\(machine.postgresBin)/\(program)"] + words)
@@ -27,11 +27,11 @@ extension BadInput {
 
         @Test("It is taken over as it is, others join, and one of them takes over")
         func adopt() throws {
-            let herd = try Herd(
-                Herd.Options(
+            let cluster = try Cluster(
+                Cluster.Options(
                     nodes: 1, spares: 1, placement: .loopback, settings: ["lease_duration": "1s"]),
                 programs: Programs(directory: BuiltPrograms.directory))
-            let (node, spare) = (herd.nodes[0], herd.spares[0])
+            let (node, spare) = (cluster.nodes[0], cluster.spares[0])
             let old = node.directory + "/treasury"
             try Self.database(in: old, beside: node)
             let done = try node.command("adopt", old, "--json")
@@ -40,7 +40,7 @@ extension BadInput {
             #expect(done.output.contains("becomes the cluster's access rules"), "\(done.output)")
             #expect(!Files.exists(old))
             try node.start()
-            try herd.until(herd.isWhole, within: LoneNode.patience)
+            try cluster.until(cluster.isWhole, within: LoneNode.timeout)
             #expect(
                 try Session(node.entrance, within: .seconds(5)).value("select number from treasure") == "42")
             #expect(try node.view().timeline == 2)
@@ -49,13 +49,13 @@ extension BadInput {
                 again.status == 1 && again.error.contains("matriarchd has run here"), "\(again.error)")
 
             try spare.start()
-            try herd.until(.whole([node.name, spare.name]), within: LoneNode.patience)
+            try cluster.until(.whole([node.name, spare.name]), within: LoneNode.timeout)
             let handed = try node.command("switchover", "--to", spare.name)
             #expect(handed.status == 0, "\(handed.error)")
-            try herd.until(.primary(is: spare.name), within: LoneNode.patience)
+            try cluster.until(.primary(is: spare.name), within: LoneNode.timeout)
             #expect(
                 try Session(node.entrance, within: .seconds(5)).value("select number from treasure") == "42")
-            try herd.destroy()
+            try cluster.destroy()
         }
 
         @Test("What runs, or did not stop cleanly, is refused and left alone")
@@ -81,7 +81,7 @@ extension BadInput {
             #expect(misset.status == configurationExit, "\(misset.error)")
             #expect(misset.error.contains("set bootstrap_expect = 1 here"), "\(misset.error)")
             #expect(Files.exists(old + "/PG_VERSION"))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 }

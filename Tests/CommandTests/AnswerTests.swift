@@ -5,7 +5,8 @@ import TestSupport
 import Testing
 
 extension BadInput {
-    @Suite("Refusals, dry runs and checks of the command line", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite(
+        "Refusals, dry runs and checks of the command line", .serialized, .requiresPostgres, .requiresCluster)
     struct AnswerTests {
         private struct Failure: Decodable {
             let verdict: String
@@ -14,7 +15,8 @@ extension BadInput {
         }
 
         /// Fails unless stdout is one object that repeats stderr and the exit code.
-        private func expectFailure(_ node: HerdNode, _ words: [String], _ code: Int32, _ text: String) throws
+        private func expectFailure(_ node: ClusterNode, _ words: [String], _ code: Int32, _ text: String)
+            throws
         {
             let told = try node.command(words + ["--json"])
             let decoder = JSONDecoder()
@@ -36,7 +38,7 @@ extension BadInput {
             #expect(findings.status == 1 && findings.output.split(separator: "\n").count == 1)
             #expect(findings.error.contains("attention"), "\(findings.error)")
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let stranger = "pg9 is not a member; the members are pg1"
             for words in [["restart"], ["events", "--node"], ["member", "remove", "--dry-run"]] {
                 try expectFailure(lone.node, words + ["pg9"], 1, stranger)
@@ -44,48 +46,48 @@ extension BadInput {
             try expectFailure(lone.node, ["status", "--check", "--watch"], 64, "exclude each other")
             let weak = ["config", "set", "synchronous_mode=quorum", "synchronous_commit=off"]
             try expectFailure(lone.node, weak, 1, "would have no effect")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
-        private func threeNodes() throws -> Herd {
-            let herd = try Herd(
-                Herd.Options(nodes: 3, placement: .loopback, settings: ["lease_duration": "3s"]),
+        private func threeNodes() throws -> Cluster {
+            let cluster = try Cluster(
+                Cluster.Options(nodes: 3, placement: .loopback, settings: ["lease_duration": "3s"]),
                 programs: Programs(directory: BuiltPrograms.directory))
-            for node in herd.nodes { try node.start() }
-            try herd.until(herd.isWhole, within: LoneNode.patience)
-            try herd.until("three vote", within: LoneNode.patience) {
-                try herd.primary().view().members.filter(\.voter).count == 3
+            for node in cluster.nodes { try node.start() }
+            try cluster.until(cluster.isWhole, within: LoneNode.timeout)
+            try cluster.until("three vote", within: LoneNode.timeout) {
+                try cluster.primary().view().members.filter(\.voter).count == 3
             }
-            return herd
+            return cluster
         }
 
         @Test("A switchover without a quorum says so, and that it still waits")
         func withoutQuorum() throws {
-            let herd = try threeNodes()
-            let left = try herd.primary()
-            for node in herd.others(than: left) { _ = try node.stop() }
-            try herd.until("the primary has stepped down", within: LoneNode.patience) {
+            let cluster = try threeNodes()
+            let left = try cluster.primary()
+            for node in cluster.others(than: left) { _ = try node.stop() }
+            try cluster.until("the primary has stepped down", within: LoneNode.timeout) {
                 try left.command("status").output.contains("Primary none")
             }
-            let told = try left.run(["timeout", "13", herd.programs["matriarch"], "switchover"]).output
+            let told = try left.run(["timeout", "13", cluster.programs["matriarch"], "switchover"]).output
             let lines = told.split(separator: "\n")
             #expect(lines.contains { $0.hasPrefix("DETAIL: ") && $0.contains("majority") }, "\(told)")
             #expect(lines.contains { $0.hasPrefix("INFO: still waiting after 1") }, "\(told)")
-            try herd.destroy()
+            try cluster.destroy()
         }
 
         @Test("A standby's dry run says what the leader then does, and changes nothing")
         func dryRun() throws {
-            let herd = try threeNodes()
-            let primary = try herd.primary()
-            let (asked, gone) = (herd.others(than: primary)[0], herd.others(than: primary)[1])
-            try herd.until("three vote, and the cluster is whole", within: LoneNode.patience) {
+            let cluster = try threeNodes()
+            let primary = try cluster.primary()
+            let (asked, gone) = (cluster.others(than: primary)[0], cluster.others(than: primary)[1])
+            try cluster.until("three vote, and the cluster is whole", within: LoneNode.timeout) {
                 let plan = try? asked.command("member", "demote-voter", gone.name, "--dry-run").output
                 return plan?.contains("no automatic failover") == true
                     && (try? asked.command("status", "--check").status) == 0
             }
             _ = try gone.stop()
-            try herd.until("the check fails", within: LoneNode.patience) {
+            try cluster.until("the check fails", within: LoneNode.timeout) {
                 let told = try? asked.command("status", "--check")
                 return told?.status == 1 && told?.error.contains("\(gone.name) is unreachable") == true
             }
@@ -94,7 +96,7 @@ extension BadInput {
             // `script` gives the command a terminal, on which the input ends at once.
             let terminal = ["sh", "-c", #"exec script -qec "$*" /dev/null </dev/null"#, "sh"]
             let question = try asked.run(
-                terminal + [herd.programs["matriarch"], "member", "remove", gone.name])
+                terminal + [cluster.programs["matriarch"], "member", "remove", gone.name])
             #expect(
                 question.status == 1 && question.output.contains("ends automatic failover"), "\(question)")
             #expect(try !primary.command("events", "--all").output.contains("member-leaving"))
@@ -107,7 +109,7 @@ extension BadInput {
             #expect(try primary.command("events", "--all").output.contains("member-leaving"))
             let former = try asked.command("events", "--node", gone.name)
             #expect(former.status == 0, "\(former.error)")
-            try herd.destroy()
+            try cluster.destroy()
         }
     }
 }

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 extension BadInput {
-    @Suite("A node does not start on what is not its own", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("A node does not start on what is not its own", .serialized, .requiresPostgres, .requiresCluster)
     struct BadMachineTests {
         @Test("A data directory of another major version is refused with 78 and left alone")
         func otherMajorVersion() throws {
@@ -21,8 +21,8 @@ extension BadInput {
 
             try lone.write("\(major)\n", to: file)
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
-            try lone.herd.destroy()
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
+            try lone.cluster.destroy()
         }
 
         @Test("A data directory of another owner is refused with 78 and left alone", .requiresRoot)
@@ -38,8 +38,8 @@ extension BadInput {
 
             try #require(chown(data, owner.uid, owner.gid) == 0)
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
-            try lone.herd.destroy()
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
+            try lone.cluster.destroy()
         }
 
         @Test(
@@ -59,10 +59,10 @@ extension BadInput {
             _ = try SmallDisk(at: data, kilobytes: 4 << 20)
             try #require(chmod(data, 0o700) == 0)
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let told = try lone.node.command("doctor").output
             #expect(told.contains("a disk is mounted at data_directory"), "\(told)")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("A state directory of another owner is told from one that another agent uses", .requiresRoot)
@@ -73,7 +73,7 @@ extension BadInput {
             #expect(exit == .status(configurationExit))
             #expect(words.contains("state_directory") && words.contains("chown"), "\(words)")
             #expect(!words.contains("another matriarchd"), "\(words)")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("A database of another cluster is neither started as ours nor deleted")
@@ -84,7 +84,7 @@ extension BadInput {
             try FileManager.default.moveItem(atPath: data, toPath: data + ".own")
             let identifier = try lone.node.makeForeignDatabase()
             try lone.node.start()
-            try lone.herd.until("the status calls for a person and says whose database it is") {
+            try lone.cluster.until("the status calls for a person and says whose database it is") {
                 let told = try lone.node.command("status").output
                 return told.contains("failed") && told.contains(identifier)
             }
@@ -92,11 +92,11 @@ extension BadInput {
             #expect(throws: SessionError.self) {
                 _ = try Session(lone.node.entrance, within: .seconds(2))
             }
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 
-    @Suite("What a node remembers is never made up", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("What a node remembers is never made up", .serialized, .requiresPostgres, .requiresCluster)
     struct CorruptStateTests {
         @Test("One torn slot of the state file: the other one is used")
         func oneSlot() throws {
@@ -105,8 +105,8 @@ extension BadInput {
             let slots = try lone.stateSlots()
             try lone.tear(try #require(slots.first))
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
-            try lone.herd.destroy()
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
+            try lone.cluster.destroy()
         }
 
         @Test("Both slots torn: the node says so and does not found a second cluster over its data")
@@ -116,27 +116,27 @@ extension BadInput {
             let identifier = try lone.node.systemIdentifier()
             for slot in try lone.stateSlots() { try lone.tear(slot) }
             // So an agent that runs would not make place for one that can't read its state.
-            let checked = try lone.node.run([lone.herd.programs["matriarchd"], "--check-config"])
+            let checked = try lone.node.run([lone.cluster.programs["matriarchd"], "--check-config"])
             #expect(checked.status == configurationExit)
             #expect(checked.error.contains(lone.node.stateDirectory), "\(checked.error)")
             let (exit, words) = try lone.refusal()
             #expect(exit == .status(configurationExit))
             #expect(words.contains(lone.node.stateDirectory), "\(words)")
             #expect(try lone.node.systemIdentifier() == identifier)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 
-    @Suite("Asked for what it cannot do", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("Asked for what it cannot do", .serialized, .requiresPostgres, .requiresCluster)
     struct ImpossibleTests {
         @Test("SIGUSR1 to a node that is alone: refused with the reason, and it goes on writing")
         func nobodyToHandTo() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let before = lone.node.log().count
             try lone.node.signalAgent(SIGUSR1)
-            try lone.herd.until("the refusal is logged") {
+            try lone.cluster.until("the refusal is logged") {
                 lone.node.log().dropFirst(before).contains("refused")
             }
             let session = try Session(lone.node.entrance, within: .seconds(5))
@@ -147,7 +147,7 @@ extension BadInput {
             let asked = try lone.node.command("failover")
             #expect(asked.status == 1)
             #expect(!asked.error.isEmpty)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("The command line: 64 for wrong usage, 69 without an agent, 78 for wrong settings")
@@ -160,7 +160,7 @@ extension BadInput {
             #expect(unreachable.error.contains(lone.node.runtimeDirectory), "\(unreachable.error)")
             try lone.node.configure(["lease_duration": "soon"])
             #expect(try lone.node.command("status").status == 78)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 }

@@ -11,7 +11,7 @@ let configurationExit: Int32 = 78
 enum BadInput {}
 
 extension BadInput {
-    @Suite("A node does not start with wrong settings", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("A node does not start with wrong settings", .serialized, .requiresPostgres, .requiresCluster)
     struct BadSettingTests {
         struct Case: Sendable, CustomTestStringConvertible {
             var what: String
@@ -75,7 +75,7 @@ extension BadInput {
             #expect(exit == .status(configurationExit))
             for word in bad.words { #expect(words.contains(word), "no '\(word)' in: \(words)") }
             #expect(lone.node.processes.isEmpty, "something was started all the same")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("Bytes that are not UTF-8 in the settings file: refused with 78, the line and the byte")
@@ -90,7 +90,7 @@ extension BadInput {
                 #expect(words.contains(word), "\(words)")
             }
             #expect(lone.node.processes.isEmpty, "something was started all the same")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test(
@@ -99,17 +99,17 @@ extension BadInput {
         func startChecked(_ key: String, _ value: String) throws {
             let lone = try LoneNode()
             try lone.node.configure([key: value])
-            let bad = try lone.node.run([lone.herd.programs["matriarchd"], "--check-config"])
+            let bad = try lone.node.run([lone.cluster.programs["matriarchd"], "--check-config"])
             #expect(bad.status == configurationExit)
             #expect(bad.error.contains(value), "\(bad.error)")
             #expect(!Files.exists(lone.node.dataDirectory))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("--check-config finds it without starting anything, and names the line")
         func checked() throws {
             let lone = try LoneNode()
-            let program = lone.herd.programs["matriarchd"]
+            let program = lone.cluster.programs["matriarchd"]
             let good = try lone.node.run([program, "--check-config"])
             #expect(good.status == 0, "\(good.error)")
             try lone.node.configure(["lease_duration": "1 fortnight"])
@@ -118,7 +118,7 @@ extension BadInput {
             let lines = try SourceTree.read(lone.node.configurationPath).split(separator: "\n")
             let number = try #require(lines.firstIndex { $0.hasPrefix("lease_duration") }) + 1
             #expect(bad.error.contains("matriarch.conf:\(number)"), "\(bad.error)")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 }

@@ -5,7 +5,8 @@ import Testing
 
 extension BadInput {
     @Suite(
-        "A state directory that takes nothing", .serialized, .requiresRoot, .requiresPostgres, .requiresHerd)
+        "A state directory that takes nothing", .serialized, .requiresRoot, .requiresPostgres,
+        .requiresCluster)
     struct FullDiskTests {
         @Test("Full or read-only at the start: refused with 78, and once it is mended the same start works")
         func atTheStart() throws {
@@ -32,9 +33,9 @@ extension BadInput {
             #expect(try lone.stateSlots().map { try Files.readAll($0, limit: 1 << 20) } == state)
 
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             #expect(try lone.node.systemIdentifier() == identifier)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         private func expectRefused(

@@ -3,7 +3,8 @@ import TestSupport
 import Testing
 
 @Suite(
-    "The programs, on the files of Debian's Patroni", .requiresPostgres, .requiresTools("patroni"),
+    "The programs, on the files of Debian's Patroni", .tags(.migration), .requiresPostgres,
+    .requiresTools("patroni"),
     .requiresPrograms("matriarch", "matriarchd"))
 struct ImportMovingTests {
     private static let examples = "/usr/share/doc/patroni/examples/"

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 extension BadInput {
-    @Suite("What a running node owes its operator", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("What a running node owes its operator", .serialized, .requiresPostgres, .requiresCluster)
     struct LoneNodeTests {
         @Test(
             "A port in use is named with its setting, exit 78, before anything is made",
@@ -22,19 +22,19 @@ extension BadInput {
             for word in [key, String(port), "in use"] { #expect(words.contains(word), "\(words)") }
             #expect(!Files.exists(lone.node.dataDirectory))
             #expect(lone.node.processes.isEmpty, "something was started all the same")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("The command and GET /status answer with the same keys")
         func oneForm() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let told = try lone.node.command("status", "--json").output
             let served = try lone.node.get("/status").body
             #expect(lone.keys(told) == lone.keys(served), "\(told)\n\(served)")
             #expect(lone.keys(told).contains("lag_seconds"))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("Events and findings for programs: an object for each, and those that come later follow")
@@ -43,10 +43,10 @@ extension BadInput {
             struct Found: Decodable { let severity: String }
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             func kinds(_ words: String...) throws -> [String] {
                 // One that follows is ended from outside.
-                let all = ["timeout", "3", lone.herd.programs["matriarch"], "events", "--json"] + words
+                let all = ["timeout", "3", lone.cluster.programs["matriarch"], "events", "--json"] + words
                 return try lone.node.run(all).output.split(separator: "\n").map { line in
                     try JSONDecoder().decode(Event.self, from: Data(line.utf8)).kind
                 }
@@ -59,9 +59,9 @@ extension BadInput {
             // The history outlives the agent.
             #expect(try lone.node.stop() == .status(0))
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             #expect(try kinds().starts(with: told))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("Commands that change something answer programs with one value, whatever they wait for")
@@ -69,7 +69,7 @@ extension BadInput {
             struct Answer: Decodable { let verdict: String }
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let commands = [
                 ["failover", "--region", "here"], ["region", "move", "here"], ["restart", "--rolling"],
                 ["pause"], ["resume"],
@@ -85,7 +85,7 @@ extension BadInput {
             let path = lone.node.runtimeDirectory + "/another.secret"
             let secret = try lone.node.command("secret", "create", "--output", path, "--json").output
             #expect(lone.keys(secret) == ["file", "fingerprint"], "\(secret)")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("SIGUSR2: another agent, the same Postgres, and a session through the proxy that goes on")
@@ -93,53 +93,53 @@ extension BadInput {
             // The new agent must be up within the lease, also under a sanitizer on a busy machine.
             let lone = try LoneNode(lease: "5s")
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let held = try Session(lone.node.entrance, within: .seconds(5))
             let backend = try held.run("select pg_backend_pid()")
             let before = lone.node.log().count
             try lone.node.signalAgent(SIGUSR2)
-            try lone.herd.until("the new agent leads again") {
+            try lone.cluster.until("the new agent leads again") {
                 lone.node.log().dropFirst(before).contains("takes writes as primary")
             }
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             #expect(try held.run("select pg_backend_pid()") == backend)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("The proxy outlives an agent, but not a change of its settings")
         func proxySettings() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let sockets = try TemporaryDirectory("sockets", owner: "postgres")
             try lone.node.configure(["proxy_socket_directory": sockets.path, "proxy_hold_limit": "7"])
             try lone.node.signalAgent(SIGUSR2)
-            var door = lone.node.entrance
-            door.address = sockets.path
-            try lone.herd.until("a client comes in by the socket", within: LoneNode.patience) {
-                (try? Session(door, within: .seconds(5)).value("select 1")) == "1"
+            var endpoint = lone.node.entrance
+            endpoint.address = sockets.path
+            try lone.cluster.until("a client comes in by the socket", within: LoneNode.timeout) {
+                (try? Session(endpoint, within: .seconds(5)).value("select 1")) == "1"
             }
             // The old one gives up its ports before its process ends.
-            try lone.herd.until("only the new proxy runs", within: LoneNode.patience) {
+            try lone.cluster.until("only the new proxy runs", within: LoneNode.timeout) {
                 guard let proxy = try? lone.node.process(.relay) else { return false }
                 return Processes.arguments(proxy.pid).joined(separator: " ").contains("--hold-limit 7")
             }
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("SIGUSR2 with a broken settings file: refused, and the old agent goes on")
         func notReplaced() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             try lone.node.configure(["lease_duration": "soon"])
             let before = lone.node.log().count
             try lone.node.signalAgent(SIGUSR2)
-            try lone.herd.until("the refusal is logged") {
+            try lone.cluster.until("the refusal is logged") {
                 lone.node.log().dropFirst(before).contains("SIGUSR2: the binary on disk would not start")
             }
             #expect(try lone.node.view().writable)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("A primary_region that differs from the cluster's is told and not acted on")
@@ -148,7 +148,7 @@ extension BadInput {
             try lone.foundAndStop()
             try lone.node.configure(["primary_region": "elsewhere"])
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let events = try lone.node.command("events").output
             #expect(events.contains("setting-differs"), "\(events)")
             #expect(events.contains("`matriarch region move elsewhere`"), "\(events)")
@@ -157,7 +157,7 @@ extension BadInput {
                 #expect(told.joined(separator: " ").contains("matriarch region move elsewhere"), "\(command)")
             }
             #expect(try lone.node.view().primaryRegion == "here")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test(
@@ -166,7 +166,7 @@ extension BadInput {
         func certificate() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             #expect(lone.node.log().contains("\npostgres 2"), "\(lone.node.logTail())")
             let files = lone.node.directory + "/server"
             try Tool.run([
@@ -179,10 +179,10 @@ extension BadInput {
                 try session.run("alter system set \(key) = '\(value.map { files + $0 } ?? "on")'")
             }
             try session.run("select pg_reload_conf()")
-            try lone.herd.until("doctor sees it") {
+            try lone.cluster.until("doctor sees it") {
                 try lone.node.command("doctor").output.contains("expires in 9 days")
             }
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test(
@@ -192,9 +192,9 @@ extension BadInput {
             let lone = try LoneNode()
             try lone.node.configure(["log_format": "json"])
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let tmux = ["tmux", "-S", lone.node.directory + "/tmux"]
-            let watch = [lone.herd.programs["matriarch"], "status", "--watch"]
+            let watch = [lone.cluster.programs["matriarch"], "status", "--watch"]
             // Started in the node's directory, it is cleared away with it.
             let begun = try Tool.attempt(
                 tmux + ["new", "-d", "-x", "200", "-y", "50"] + watch + [
@@ -204,12 +204,12 @@ extension BadInput {
             try #require(begun.status == 0, "\(begun.error)")
             defer { _ = try? Tool.run(tmux + ["kill-server"]) }
             func screen() throws -> String { try Tool.run(tmux + ["capture-pane", "-p"]) }
-            try lone.herd.until("the table is drawn") { try screen().contains("TIMELINE") }
+            try lone.cluster.until("the table is drawn") { try screen().contains("TIMELINE") }
             try lone.node.stop()
-            try lone.herd.until("it says that it is old") { try screen().contains("old.") }
+            try lone.cluster.until("it says that it is old") { try screen().contains("old.") }
             #expect(try screen().ranges(of: "TIMELINE").count == 1)
             #expect(lone.node.log().contains(#""event":"open""#), "\(lone.node.logTail())")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("A founder that finds nobody: doctor says of each peer why, and what to do")
@@ -221,19 +221,19 @@ extension BadInput {
                 "found 1 of the 3 nodes", "no link to 127.0.0.9:5501: Connection refused",
                 "getent hosts nowhere.invalid",
             ]
-            try lone.herd.until("doctor names both", within: LoneNode.patience) {
+            try lone.cluster.until("doctor names both", within: LoneNode.timeout) {
                 let told = try lone.doctor()
                 return words.allSatisfy { told.contains($0) }
             }
             #expect(try !lone.doctor().contains("matriarch explain"))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("Without an agent doctor names strangers at our ports, and never our own proxy")
         func portsWithoutAnAgent() throws {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             try lone.node.kill(.agent)
             let alone = try lone.doctor()
             #expect(!alone.contains("Address already in use"), "\(alone)")
@@ -243,7 +243,7 @@ extension BadInput {
             defer { close(taken) }
             let disturbed = try lone.doctor()
             #expect(disturbed.contains("proxy_readonly_port = 5434"), "\(disturbed)")
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test("A node that may not use its data still stops when it is told to")
@@ -254,12 +254,12 @@ extension BadInput {
             try FileManager.default.moveItem(atPath: data, toPath: data + ".own")
             let identifier = try lone.node.makeForeignDatabase()
             try lone.node.start()
-            try lone.herd.until("status tells whose database it is", within: LoneNode.patience) {
+            try lone.cluster.until("status tells whose database it is", within: LoneNode.timeout) {
                 let status = try lone.node.command("status")
                 return status.output.contains("failed") && status.output.contains(identifier)
             }
             #expect(try lone.node.stop() == .status(0))
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 }

@@ -5,14 +5,14 @@ import Testing
 
 /// A node of its own on a loopback address, for what goes wrong at the start.
 struct LoneNode {
-    static let patience: Duration = .seconds(60)
-    let herd: Herd
-    var node: HerdNode { herd.nodes[0] }
+    static let timeout: Duration = .seconds(60)
+    let cluster: Cluster
+    var node: ClusterNode { cluster.nodes[0] }
 
     /// - Parameter lease: short, because an agent waits one out after each start.
     init(lease: String = "1s") throws {
-        herd = try Herd(
-            Herd.Options(nodes: 1, placement: .loopback, settings: ["lease_duration": lease]),
+        cluster = try Cluster(
+            Cluster.Options(nodes: 1, placement: .loopback, settings: ["lease_duration": lease]),
             programs: Programs(directory: BuiltPrograms.directory))
     }
 
@@ -22,16 +22,16 @@ struct LoneNode {
     func refusal() throws -> (exit: ChildProcess.Exit, words: String) {
         let before = node.log().count
         try node.start()
-        let exit = try node.waitForAgent(within: LoneNode.patience)
+        let exit = try node.waitForAgent(within: LoneNode.timeout)
         return (exit, String(node.log().dropFirst(before)))
     }
 
     /// Founds the cluster and stops the node again, so that there is something to spoil.
     func foundAndStop() throws {
         try node.start()
-        try herd.until(herd.isWhole, within: LoneNode.patience)
+        try cluster.until(cluster.isWhole, within: LoneNode.timeout)
         try #require(try node.stop() == .status(0))
-        try herd.until("Postgres has ended") { !node.processes.contains { $0.command == "postgres" } }
+        try cluster.until("Postgres has ended") { !node.processes.contains { $0.command == "postgres" } }
     }
 
     func write(_ text: String, to path: String) throws {
@@ -40,7 +40,7 @@ struct LoneNode {
 }
 
 extension Trait where Self == ConditionTrait {
-    static var requiresHerd: Self {
+    static var requiresCluster: Self {
         .requiresPrograms("matriarchd", "matriarch", "matriarch-guard", "matriarch-proxy")
     }
 }

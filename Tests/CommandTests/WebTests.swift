@@ -6,19 +6,19 @@ import TestSupport
 import Testing
 
 extension BadInput {
-    @Suite("What a running node tells over HTTP", .serialized, .requiresPostgres, .requiresHerd)
+    @Suite("What a running node tells over HTTP", .serialized, .requiresPostgres, .requiresCluster)
     struct WebTests {
         private static func whole() throws -> LoneNode {
             let lone = try LoneNode()
             try lone.node.start()
-            try lone.herd.until(lone.herd.isWhole, within: LoneNode.patience)
+            try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             return lone
         }
 
         @Test("Fly's checks pass line by line, and the status counts what they say")
         func flyChecks() throws {
             let lone = try Self.whole()
-            try lone.herd.until("pg and role pass, and somebody has counted the sessions") {
+            try lone.cluster.until("pg and role pass, and somebody has counted the sessions") {
                 let postgres = try lone.node.get("/flycheck/pg")
                 let role = try lone.node.get("/flycheck/role")
                 return postgres.status == 200 && role.status == 200 && postgres.body.contains("connections: ")
@@ -31,17 +31,18 @@ extension BadInput {
                 ])
             #expect(postgres[1].contains(#/: \d+ used, \d+ reserved, \d+ max \(\S+\)$/#))
             // This machine may be busy enough to fail its own check: both must say so then.
-            try lone.herd.until("the status agrees with the checks") {
+            try lone.cluster.until("the status agrees with the checks") {
                 let passing = try ["pg", "vm", "role"].count {
                     try lone.node.get("/flycheck/\($0)").status == 200
                 }
                 return try lone.node.view().members[0].checks.passing == passing
             }
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         @Test(
             "Names, labels and values are those of postgres_exporter, and promtool reads them",
+            .tags(.clients),
             .requiresTools("prometheus-postgres-exporter", "promtool", "prometheus", "curl"))
         func metrics() throws {
             let lone = try Self.whole()
@@ -50,7 +51,7 @@ extension BadInput {
             let before = try exporter.scrape()
             var own = Samples("")
             // They are sampled now and then: the next sample has at least what the exporter saw.
-            try lone.herd.until("a newer sample", within: LoneNode.patience * 2) {
+            try lone.cluster.until("a newer sample", within: LoneNode.timeout * 2) {
                 own = Samples(try lone.node.get("/metrics").body)
                 return own.counters("pg_stat_database_xact_commit").isAtLeast(before)
             }
@@ -68,11 +69,11 @@ extension BadInput {
             #expect(own.values.keys.count(where: Exporter.gives) > 50)
             try expectWellFormed(try lone.node.get("/metrics").body)
             try expectScraped(lone.node)
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
 
         /// By a real Prometheus, with our alert rules.
-        private func expectScraped(_ node: HerdNode) throws {
+        private func expectScraped(_ node: ClusterNode) throws {
             let directory = try TemporaryDirectory("prometheus")
             let file = try directory.write(
                 """
@@ -117,7 +118,7 @@ extension BadInput {
             #expect(complaints.isEmpty, "\(complaints)")
         }
 
-        @Test("The page is alive in a browser", .requiresTools("chromium"))
+        @Test("The page is alive in a browser", .tags(.clients), .requiresTools("chromium"))
         func page() throws {
             let lone = try Self.whole()
             let profile = try TemporaryDirectory("browser")
@@ -133,7 +134,7 @@ extension BadInput {
             for part in parts {
                 #expect(page.contains(part), "\(part) in \(page)")
             }
-            try lone.herd.destroy()
+            try lone.cluster.destroy()
         }
     }
 }
@@ -144,15 +145,15 @@ private final class Exporter {
     private let process: ChildProcess
     private let server: String
 
-    init(_ node: HerdNode) throws {
+    init(_ node: ClusterNode) throws {
         server = "\(node.address):5433"
-        let door = node.database
+        let endpoint = node.database
         process = try ChildProcess.spawn(
             executable: "/usr/bin/prometheus-postgres-exporter",
             arguments: ["--web.listen-address=127.0.0.1:\(Self.port)"],
             environment: [
                 "DATA_SOURCE_NAME":
-                    "postgresql://\(door.user):\(door.password)@\(server)/postgres?sslmode=disable"
+                    "postgresql://\(endpoint.user):\(endpoint.password)@\(server)/postgres?sslmode=disable"
             ], standardOutput: .discard, standardError: .discard)
     }
 

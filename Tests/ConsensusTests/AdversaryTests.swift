@@ -2,10 +2,10 @@ import Consensus
 import TestSupport
 import Testing
 
-@Suite struct AdversaryTests {
-    @Test func noScheduleBreaksSafetyOrLeavesTheHerdWithoutLeader() { search(0..<100) }
+@Suite(.tags(.sweep)) struct AdversaryTests {
+    @Test func noScheduleBreaksSafetyOrLeavesTheClusterWithoutLeader() { search(0..<100) }
 
-    @Test func norDoManyMoreSchedules() { search(100..<1000) }
+    @Test(.tags(.longSweep)) func norDoManyMoreSchedules() { search(100..<1000) }
 
     private func search(_ seeds: Range<UInt64>) {
         for seed in seeds {

@@ -1,19 +1,19 @@
 import Consensus
 import TestSupport
 
-/// A herd that is moved by the commands of a script and writes down what happens.
+/// A cluster that is moved by the commands of a script and writes down what happens.
 ///
-/// `herd voters=a,b,c [learners=d] [lease=1s] [primary=a] [stopped]` · `start a…` · `crash a [machine]` ·
+/// `cluster voters=a,b,c [learners=d] [lease=1s] [primary=a] [stopped]` · `start a…` · `crash a [machine]` ·
 /// `fit a rank=1` · `unfit a` · `guard a disarmed|unknown|armed=3` · `tick 100ms` (messages stay in flight) ·
 /// `run 2s [quietly]` · `deliver [from=] [to=] [kind=] [sequence=]` · `drop …` · `keep …` and `replay` · `cut
 /// [from=] [to=]` · `heal` · `slow a` · `persist a` · `propose a voters=… [next=…] [lease=…]` · `release a
 /// [to=b]` · `force a voters=… [without=…]` · `resume a` · `stepdown a` · `inject to=a from=b [instance=]
 /// [nonce=] kind=vote|pre-vote term=3 accepted=1.1 [released=2]` · `show`
 final class Stage {
-    var herd = Herd()
+    var cluster = Cluster()
     private var lines: [String] = []
     private var isQuiet = false
-    var kept: [Herd.Envelope] = []
+    var kept: [Cluster.Envelope] = []
     var proposals = 0
 
     func run(_ command: ScriptCommand) throws -> String {
@@ -21,25 +21,26 @@ final class Stage {
         isQuiet = command.has("quietly")
         switch command.name {
         case "herd": try found(command)
-        case "start": try each(command) { herd.start($0) }
+        case "start": try each(command) { cluster.start($0) }
         case "crash": try crash(command)
         case "fit", "unfit": try changeFitness(command)
         case "guard": try changeGuard(command)
-        case "tick": herd.run(until: herd.now + (try duration(command)), delivering: false)
-        case "run": herd.run(until: herd.now + (try duration(command)))
+        case "tick": cluster.run(until: cluster.now + (try duration(command)), delivering: false)
+        case "run": cluster.run(until: cluster.now + (try duration(command)))
         case "deliver": deliver(command)
         case "drop": drop(command)
         case "keep": kept = matching(command)
-        case "replay": for envelope in kept { herd.deliver(envelope) }
+        case "replay": for envelope in kept { cluster.deliver(envelope) }
         case "cut": cut(command)
-        case "heal": herd.cuts = []
-        case "slow": try each(command) { herd[$0].isDiskSlow = true }
+        case "heal": cluster.cuts = []
+        case "slow": try each(command) { cluster[$0].isDiskSlow = true }
         case "persist": try each(command, fastDisk)
         case "propose": try propose(command)
-        case "release": try each(command) { herd.step($0, .release(to: command["to"].map { MemberID($0) })) }
+        case "release":
+            try each(command) { cluster.step($0, .release(to: command["to"].map { MemberID($0) })) }
         case "force": try force(command)
-        case "resume": try each(command) { herd.step($0, .resume) }
-        case "stepdown": try each(command) { herd.step($0, .stepDown) }
+        case "resume": try each(command) { cluster.step($0, .resume) }
+        case "stepdown": try each(command) { cluster.step($0, .stepDown) }
         case "inject": try inject(command)
         case "show": return show()
         default: throw command.unknown()
@@ -47,9 +48,9 @@ final class Stage {
         return lines.joined(separator: "\n")
     }
 
-    private func saw(_ member: HerdMember, _ happening: Herd.Happening) {
+    private func saw(_ member: ClusterMember, _ happening: Cluster.Happening) {
         guard case .effect(let effect) = happening, !isQuiet || isNotable(effect) else { return }
-        lines.append("\(TraceText.time(herd.now)) \(TraceText.line(member.id, happening))")
+        lines.append("\(TraceText.time(cluster.now)) \(TraceText.line(member.id, happening))")
     }
 
     private func isNotable(_ effect: Raft<TestDocument>.Effect) -> Bool {
@@ -60,7 +61,7 @@ final class Stage {
     }
 
     private func show() -> String {
-        herd.all.map { member in
+        cluster.all.map { member in
             guard let raft = member.raft else { return "\(member.id) is down" }
             let role =
                 switch raft.role {
@@ -79,8 +80,8 @@ final class Stage {
 
 extension Stage {
     private func found(_ command: ScriptCommand) throws {
-        herd = Herd()
-        herd.observe = { [unowned self] member, happening in saw(member, happening) }
+        cluster = Cluster()
+        cluster.observe = { [unowned self] member, happening in saw(member, happening) }
         let voters = members(try command.value("voters"))
         let learners = members(command["learners"] ?? "")
         let document = TestDocument(
@@ -88,50 +89,50 @@ extension Stage {
             lease: try command["lease"].map { try parse($0, command) } ?? .seconds(1),
             primaryMember: command["primary"].map { MemberID($0) })
         for (rank, id) in (voters + learners).enumerated() {
-            let member = HerdMember(id)
+            let member = ClusterMember(id)
             member.fitness = Fitness(mayLead: true, rank: rank)
             member.disk.accepted = Entry(version: Version(term: 0, index: 1), document: document)
             member.disk.committed = member.disk.accepted
-            herd.add(member)
+            cluster.add(member)
         }
-        if !command.has("stopped") { for id in voters + learners { herd.start(id) } }
+        if !command.has("stopped") { for id in voters + learners { cluster.start(id) } }
     }
 
     private func crash(_ command: ScriptCommand) throws {
         for word in command.bare where word != "machine" {
-            herd.crash(try known(word, command), machine: command.has("machine"))
+            cluster.crash(try known(word, command), machine: command.has("machine"))
         }
     }
 
     private func changeFitness(_ command: ScriptCommand) throws {
         try each(command) { id in
             let rank = command["rank"].flatMap { Int($0) } ?? 0
-            herd[id].fitness = Fitness(mayLead: command.name == "fit", rank: rank)
-            herd.step(id, .fitnessChanged(herd[id].fitness))
+            cluster[id].fitness = Fitness(mayLead: command.name == "fit", rank: rank)
+            cluster.step(id, .fitnessChanged(cluster[id].fitness))
         }
     }
 
     private func changeGuard(_ command: ScriptCommand) throws {
         let id = try known(command.words.first ?? "", command)
         if command.has("unknown") {
-            herd[id].standing = .unknown
+            cluster[id].standing = .unknown
         } else if let epoch = command["armed"].flatMap({ Term($0) }) {
-            herd[id].standing = .armed(epoch: epoch)
+            cluster[id].standing = .armed(epoch: epoch)
         } else {
-            herd[id].standing = .disarmed
+            cluster[id].standing = .disarmed
         }
-        herd.step(id, .guardChanged(herd[id].standing))
+        cluster.step(id, .guardChanged(cluster[id].standing))
     }
 
     /// Writes what waits, and keeps the disk fast from here on.
     private func fastDisk(_ id: MemberID) {
-        herd[id].isDiskSlow = false
-        herd.persist(id)
+        cluster[id].isDiskSlow = false
+        cluster.persist(id)
     }
 
     private func propose(_ command: ScriptCommand) throws {
         try each(command) { id in
-            guard var document = herd[id].raft?.hard.accepted?.document else { return }
+            guard var document = cluster[id].raft?.hard.accepted?.document else { return }
             proposals += 1
             document.history.append(proposals)
             let current = command["voters"].map(members) ?? document.voters.current
@@ -139,23 +140,23 @@ extension Stage {
             if let lease = command["lease"] { document.lease = try parse(lease, command) }
             if let id = command["readmit"] { document.readmitted[MemberID(id)] = "\(id)#2" }
             if let id = command["leave"] { document.recipients.removeAll { $0.name == id } }
-            if let objection = herd[id].raft?.objection(to: document) {
-                lines.append("\(id) objects: \(objection)")
+            if let refusal = cluster[id].raft?.refusal(to: document) {
+                lines.append("\(id) objects: \(refusal)")
             }
-            herd.step(id, .propose(document))
+            cluster.step(id, .propose(document))
         }
     }
 
     /// An operator gives up who is not there.
     private func force(_ command: ScriptCommand) throws {
         try each(command) { id in
-            guard var document = herd[id].raft?.hard.accepted?.document else { return }
+            guard var document = cluster[id].raft?.hard.accepted?.document else { return }
             proposals += 1
             document.history.append(proposals)
             document.voters = Voters(members(try command.value("voters")))
             let gone = members(command["without"] ?? "")
             document.recipients.removeAll { gone.contains($0) }
-            herd.step(id, .force(document))
+            cluster.step(id, .force(document))
         }
     }
 
@@ -174,13 +175,13 @@ extension Stage {
             releasedTerm: command["released"].flatMap { Term($0) } ?? 0)
         let isVote = try command.value("kind") == "vote"
         let to = try known(try command.value("to"), command)
-        herd.step(to, .received(isVote ? .vote(request) : .preVote(request), from: sender))
+        cluster.step(to, .received(isVote ? .vote(request) : .preVote(request), from: sender))
     }
 
     // MARK: messages
 
-    private func matching(_ command: ScriptCommand) -> [Herd.Envelope] {
-        herd.inFlight.filter { envelope in
+    private func matching(_ command: ScriptCommand) -> [Cluster.Envelope] {
+        cluster.inFlight.filter { envelope in
             (command["from"].map { envelope.from.member.name == $0 } ?? true)
                 && (command["to"].map { envelope.to.name == $0 } ?? true)
                 && (command["kind"].map { TraceText.kind(envelope.message) == $0 } ?? true)
@@ -194,22 +195,22 @@ extension Stage {
 
     /// Hands over what is in flight now; the answers stay in flight.
     private func deliver(_ command: ScriptCommand) {
-        for envelope in matching(command) { herd.deliver(envelope) }
+        for envelope in matching(command) { cluster.deliver(envelope) }
     }
 
     private func drop(_ command: ScriptCommand) {
         let numbers = matching(command).map(\.number)
-        herd.inFlight.removeAll { numbers.contains($0.number) }
+        cluster.inFlight.removeAll { numbers.contains($0.number) }
     }
 
     /// `cut from=a`: nobody hears a; `cut to=a`: a hears nobody; `cut a`: both; `cut from=a to=b`: just that.
     private func cut(_ command: ScriptCommand) {
-        for from in herd.order {
-            for to in herd.order where from != to {
+        for from in cluster.order {
+            for to in cluster.order where from != to {
                 let isNamed = command.bare.contains(from.name) || command.bare.contains(to.name)
                 let isDirected =
                     (command["from"] ?? from.name) == from.name && (command["to"] ?? to.name) == to.name
-                if command.bare.isEmpty ? isDirected : isNamed { herd.cuts.insert([from, to]) }
+                if command.bare.isEmpty ? isDirected : isNamed { cluster.cuts.insert([from, to]) }
             }
         }
     }
@@ -222,7 +223,7 @@ extension Stage {
 
     private func known(_ name: String, _ command: ScriptCommand) throws -> MemberID {
         let id = MemberID(name)
-        guard herd.order.contains(id) else {
+        guard cluster.order.contains(id) else {
             throw ScriptError(place: command.place, problem: "no member '\(name)' in this herd")
         }
         return id

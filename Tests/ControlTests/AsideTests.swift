@@ -49,7 +49,7 @@ import Testing
         let (first, second) = ("state/operator_password", "state/replication_password")
         let agent = files(in: directory)
         agent.follow(credentials)
-        turn(until: "the missing directory is noticed") { agent.complaint != nil }
+        turn(until: "the missing directory is noticed") { agent.writeFailure != nil }
         try Files.makeDirectory(directory.file("state"))
         turn(until: "both are there") { Files.exists(directory.file(second)) }
         #expect(try directory.read(first) == "one\n" && directory.read(second) == "two\n")

@@ -164,7 +164,9 @@ struct ControlSocketTests {
         }
     }
 
-    @Test(.disabled(if: geteuid() == 0, "root may do all")) func othersMayOnlyLook() throws {
+    @Test(.tags(.unprivileged), .disabled(if: geteuid() == 0, "root may do all")) func othersMayOnlyLook()
+        throws
+    {
         let agent = try TestAgent(owner: geteuid() + 1) { server, id, _, _, _ in server.finish(id, .done) }
         #expect(try agent.client.run(ControlRequest(command: "status")) { _ in }.code == 0)
         let refused = try agent.client.run(ControlRequest(command: "failover")) { _ in }

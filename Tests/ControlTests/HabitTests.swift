@@ -119,10 +119,10 @@ import Testing
     }
 
     @Test func eachHabitRunsOrAdvisesAndHasHelp() throws {
-        for habit in HabitTable.all {
-            for name in habit.names where name != "version" {
+        for foreign in ForeignCommandTable.all {
+            for name in foreign.names where name != "version" {
                 let words = name.split(separator: " ").map(String.init) + ["--help"]
-                guard case .advice(let advice) = habit.meaning else {
+                guard case .advice(let advice) = foreign.meaning else {
                     guard case .help = try ArgumentParser.parse(words) else {
                         Issue.record("\(name) has no help")
                         continue

@@ -7,7 +7,7 @@ import Testing
 
 @testable import matriarchd
 
-/// The agent's calls of a hook that hangs or takes its time, without a herd.
+/// The agent's calls of a hook that hangs or takes its time, without a cluster.
 @Suite struct HookCallTests {
     @Test func aHookThatHangsIsKilledAndWhatComesAfterHappens() throws {
         let caller = try Caller()

@@ -8,9 +8,9 @@ import Testing
 @Suite struct SettingsHandlerTests {
     @Test func whatNobodyTriedIsNotSetAndMayBeTakenBack() throws {
         let change = try SettingsChange(["settings": "wrok_mem=8MB"])
-        #expect(SettingsHandler.objection(to: change, [], given: [])?.verdict == .tryAgain)
+        #expect(SettingsHandler.refusal(to: change, [], given: [])?.verdict == .tryAgain)
         let reset = try SettingsChange(["keys": "work_mem"])
-        #expect(SettingsHandler.objection(to: reset, [], given: []) == nil)
+        #expect(SettingsHandler.refusal(to: reset, [], given: []) == nil)
     }
 
     @Test func aCommitLevelThatWouldBeOverruledIsRefused() throws {

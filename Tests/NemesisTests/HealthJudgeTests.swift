@@ -96,36 +96,38 @@ import Testing
         ([1, 2, 3, 4], "INVENTED: 3"),
     ])
     func aRollbackDiscardsTheWritesOfTheNewVersionAndNoOthers(_ found: [Int], _ complaint: String) {
-        let deeds = zip(1..., [15, 15, 18, 18]).map { number, major in
-            var deed = Deed("a", .insert, number: number, .done, sent: number * 10)
-            deed.major = major
-            return deed
+        let clientOperations = zip(1..., [15, 15, 18, 18]).map { number, major in
+            var operation = ClientOperation("a", .insert, number: number, .done, sent: number * 10)
+            operation.major = major
+            return operation
         }
-        let survivors = Rollback.survivors(of: deeds, after: [Rollback(major: 18, began: 15, ended: 35)])
+        let survivors = Rollback.survivors(
+            of: clientOperations, after: [Rollback(major: 18, began: 15, ended: 35)])
         expect(Judges.inserts(survivors, found: found), complaint)
     }
 
     @Test(arguments: [([1], ""), ([1, 2, 3, 4], ""), ([2, 3], "LOST: insert 1")])
     func aRestoredCopyHasWhatWasAcknowledgedBefore(_ found: [Int], _ complaint: String) {
-        let deeds = [
-            Deed("a", .insert, number: 1, .done, answered: 5), Deed("a", .insert, number: 2, .unknown),
-            Deed("a", .insert, number: 3, .done, answered: 15),
+        let clientOperations = [
+            ClientOperation("a", .insert, number: 1, .done, answered: 5),
+            ClientOperation("a", .insert, number: 2, .unknown),
+            ClientOperation("a", .insert, number: 3, .done, answered: 15),
         ]
-        expect(Judges.restore(deeds, began: 10, found: found), complaint)
+        expect(Judges.restore(clientOperations, began: 10, found: found), complaint)
     }
 
     @Test(arguments: [([1], ""), ([1, 2], ""), ([2], "LOST: insert 1"), ([1, 3], "INVENTED: 3")])
     func aCopyOfAMomentHasWhatCameBeforeAndNothingLater(_ found: [Int], _ complaint: String) {
-        let deeds = [
-            Deed("a", .insert, number: 1, .done, sent: 0, answered: 50_000),
-            Deed("a", .insert, number: 2, .done, sent: 90_000, answered: 120_000),
-            Deed("a", .insert, number: 3, .done, sent: 130_000, answered: 140_000),
+        let clientOperations = [
+            ClientOperation("a", .insert, number: 1, .done, sent: 0, answered: 50_000),
+            ClientOperation("a", .insert, number: 2, .done, sent: 90_000, answered: 120_000),
+            ClientOperation("a", .insert, number: 3, .done, sent: 130_000, answered: 140_000),
         ]
-        expect(Judges.restore(deeds, to: 100_000, found: found), complaint)
+        expect(Judges.restore(clientOperations, to: 100_000, found: found), complaint)
     }
 
-    @Test func noOperationHasTheNameOfAnotherOrOfAStrike() {
-        let names = Nemesis.strikeNames + Nemesis.operationNames
+    @Test func noOperationHasTheNameOfAnotherOrOfAFault() {
+        let names = Nemesis.faultNames + Nemesis.operationNames
         #expect(Set(names).count == names.count)
     }
 }

@@ -5,8 +5,8 @@ import Testing
 /// Histories in which one thing is wrong, and the same without it.
 @Suite struct JudgeTests {
     private let rows = [
-        Deed("a", .insert, number: 1, .done), Deed("a", .insert, number: 2, .unknown),
-        Deed("a", .insert, number: 3, .refused), Deed("b", .insert, number: 4, .done),
+        ClientOperation("a", .insert, number: 1, .done), ClientOperation("a", .insert, number: 2, .unknown),
+        ClientOperation("a", .insert, number: 3, .refused), ClientOperation("b", .insert, number: 4, .done),
     ]
 
     @Test(arguments: [
@@ -18,22 +18,22 @@ import Testing
     }
 
     @Test func nothingDoneAtAllIsNoProof() {
-        expect(Judges.inserts([Deed("a", .insert, number: 1, .unknown)], found: []), "no insert")
+        expect(Judges.inserts([ClientOperation("a", .insert, number: 1, .unknown)], found: []), "no insert")
     }
 
     @Test(arguments: [([800], ""), ([790], "MONEY"), ([], "MONEY")])
     func moneyIsOnlyMoved(_ seen: [Int], _ complaint: String) {
-        expect(Judges.accounts([Deed("a", .read, seen: seen, .done)], total: 800), complaint)
+        expect(Judges.accounts([ClientOperation("a", .read, seen: seen, .done)], total: 800), complaint)
     }
 
     private func lists(_ read: [Int], sent: Int, found: [Int]) -> [String] {
-        let deeds = [
-            Deed("a", .append, key: 1, number: 1, seen: [1], .done, sent: 0, answered: 10),
-            Deed("b", .append, key: 1, number: 2, seen: [1, 2], .done, sent: 5, answered: 20),
-            Deed("c", .append, key: 1, number: 3, .unknown, sent: 5, answered: 40),
-            Deed("d", .read, key: 1, seen: read, .done, sent: sent, answered: 50),
+        let clientOperations = [
+            ClientOperation("a", .append, key: 1, number: 1, seen: [1], .done, sent: 0, answered: 10),
+            ClientOperation("b", .append, key: 1, number: 2, seen: [1, 2], .done, sent: 5, answered: 20),
+            ClientOperation("c", .append, key: 1, number: 3, .unknown, sent: 5, answered: 40),
+            ClientOperation("d", .read, key: 1, seen: read, .done, sent: sent, answered: 50),
         ]
-        return Judges.lists(deeds, found: [1: found])
+        return Judges.lists(clientOperations, found: [1: found])
     }
 
     @Test(arguments: [
@@ -47,25 +47,25 @@ import Testing
 
     /// 2 was never acknowledged and is gone, and a reader at pg1 saw what `read` says.
     private func glimpse(
-        _ read: [Int], at: Int = 50, next: Deed.Outcome = .unknown, after kills: [PostmasterKill]
+        _ read: [Int], at: Int = 50, next: ClientOperation.Outcome = .unknown, after kills: [PostmasterKill]
     ) -> (complaints: [String], excused: Int) {
-        let deeds = [
-            Deed("a", .append, key: 1, number: 1, seen: [1], .done, sent: 0, answered: 10),
-            Deed("a", .append, key: 1, number: 2, .unknown, sent: 20, answered: 40),
-            Deed("b", .read, key: 1, seen: read, server: "pg1", .done, sent: 30, answered: at),
-            Deed("b", .read, key: 2, next, sent: at + 1, answered: at + 2),
+        let clientOperations = [
+            ClientOperation("a", .append, key: 1, number: 1, seen: [1], .done, sent: 0, answered: 10),
+            ClientOperation("a", .append, key: 1, number: 2, .unknown, sent: 20, answered: 40),
+            ClientOperation("b", .read, key: 1, seen: read, server: "pg1", .done, sent: 30, answered: at),
+            ClientOperation("b", .read, key: 2, next, sent: at + 1, answered: at + 2),
         ]
-        let (judged, excused) = DirtyReads.excuse(deeds, after: kills)
+        let (judged, excused) = DirtyReads.excuse(clientOperations, after: kills)
         return (Judges.lists(judged, found: [1: [1]]), excused)
     }
 
     /// Only a session that ended with its writer's may have seen it.
     @Test(arguments: [
-        ([1, 2], 50, Deed.Outcome.unknown, ""), ([1, 2], 50, .done, "ORDER"),
+        ([1, 2], 50, ClientOperation.Outcome.unknown, ""), ([1, 2], 50, .done, "ORDER"),
         ([1, 2], 2_000_000, .unknown, "ORDER"), ([7, 2], 50, .unknown, "ORDER"), ([2], 50, .unknown, "OLD"),
     ])
     func aDyingServerMayShowACommitThatWaited(
-        _ read: [Int], _ at: Int, _ next: Deed.Outcome, _ complaint: String
+        _ read: [Int], _ at: Int, _ next: ClientOperation.Outcome, _ complaint: String
     ) {
         let kill = PostmasterKill(node: "pg1", began: 35, ended: 36)
         expect(glimpse(read, at: at, next: next, after: [kill]).complaints, complaint)
@@ -78,7 +78,7 @@ import Testing
         ([PostmasterKill(node: "pg1", began: 60, ended: 61)], 0),
         ([PostmasterKill(node: "pg1", began: -3_000_000, ended: -2_000_000)], 0),
     ])
-    func aDirtyReadIsExcusedOnlyAfterAStrikeThatKilledThatPostmaster(
+    func aDirtyReadIsExcusedOnlyAfterAFaultThatKilledThatPostmaster(
         _ kills: [PostmasterKill], _ excused: Int
     ) {
         let verdict = glimpse([1, 2], after: kills)

@@ -6,12 +6,12 @@ import Testing
 
 @testable import Lab
 
-/// One life of a herd that somebody installs from packages, in the order of the tests.
+/// One life of a cluster that somebody installs from packages, in the order of the tests.
 @Suite(
     "The package on three machines with systemd", .serialized, .requiresRoot, .requiresMachines,
     .requiresPrograms("matriarchd", "matriarch", "matriarch-guard", "matriarch-proxy"))
 struct InstallationTests {
-    private func herd() throws -> ThreeMachines { try ThreeMachines.shared() }
+    private func cluster() throws -> ThreeMachines { try ThreeMachines.shared() }
 
     /// The numbers of processes that an event must leave alone.
     private struct Lives: Equatable {
@@ -26,11 +26,11 @@ struct InstallationTests {
         }
     }
 
-    @Test("Who types the page on installing on three bare machines gets a herd")
+    @Test("Who types the page on installing on three bare machines gets a cluster", .tags(.installation))
     func install() throws {
-        let herd = try herd()
-        let package = try herd.package()
-        for machine in herd.machines {
+        let cluster = try cluster()
+        let package = try cluster.package()
+        for machine in cluster.machines {
             try machine.take(package)
             for block in try Manual.blocks("install", "On each machine") {
                 try machine.type(block, within: .seconds(300))
@@ -38,10 +38,10 @@ struct InstallationTests {
             #expect(try machine.attempt("systemctl is-active matriarchd").output == "inactive\n")
             #expect(try machine.type("pg_lsclusters --no-header") == "", "Debian's own cluster was made")
         }
-        let first = herd.machines[0]
+        let first = cluster.machines[0]
         for block in try Manual.blocks("install", "The secret") { try first.type(block) }
         let secret = try first.type("cat /etc/matriarch/cluster.secret")
-        for machine in herd.machines {
+        for machine in cluster.machines {
             if machine !== first {
                 let path = "/etc/matriarch/cluster.secret"
                 try machine.type("install -o postgres -m 600 /dev/stdin \(path) <<'END'\n\(secret)END")
@@ -49,10 +49,10 @@ struct InstallationTests {
             let settings = try Manual.blocks("install", "The settings")
             try machine.type("cat > /etc/matriarch/matriarch.conf <<'END'\n\(settings[0])END\n\(settings[1])")
         }
-        for machine in herd.machines {
+        for machine in cluster.machines {
             for block in try Manual.blocks("install", "Start") { try machine.type(block) }
         }
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
         for block in try Manual.blocks("install", "Passwords") {
             try first.type("echo 'select 1' | \(block)")
         }
@@ -74,9 +74,11 @@ struct InstallationTests {
         ],
     ]
 
-    @Test("The units hide what they can, and Postgres is no favourite of the OOM killer's")
+    @Test(
+        "The units hide what they can, and Postgres is no favourite of the OOM killer's", .tags(.installation)
+    )
     func hardening() throws {
-        let machine = try herd().machines[0]
+        let machine = try cluster().machines[0]
         for unit in ["matriarchd", "matriarch-proxy"] {
             let verdict = try machine.type("systemd-analyze security --no-pager \(unit) | tail -n 1")
             let exposure = verdict.split(separator: " ").compactMap { Double($0) }.first
@@ -100,10 +102,10 @@ struct InstallationTests {
         #expect(try machine.type("systemctl status matriarchd").contains("Status: \""))
     }
 
-    @Test("Doctor is answered by all agents, and none of them dies of what it looks at")
+    @Test("Doctor is answered by all agents, and none of them dies of what it looks at", .tags(.installation))
     func doctor() throws {
         struct Found: Decodable { let node: String, subject: String }
-        let machines = try herd().machines
+        let machines = try cluster().machines
         let agents = try machines.map { try $0.property("MainPID", of: "matriarchd") }
         let told = try machines[0].attempt("matriarch doctor --json").output
         let findings = try JSONDecoder().decode([Found].self, from: Data(told.utf8))
@@ -113,9 +115,9 @@ struct InstallationTests {
     }
 
     /// `checks` exits with 1 on a busy machine, by the check of its load.
-    @Test("Every proof of readiness passes inside the units' sandbox")
+    @Test("Every proof of readiness passes inside the units' sandbox", .tags(.installation))
     func readiness() throws {
-        let machine = try herd().machines[0]
+        let machine = try cluster().machines[0]
         var told = ""
         for line in try Manual.blocks("readiness", "Readiness").flatMap({ $0.split(separator: "\n") }) {
             told += try machine.attempt(String(line)).output
@@ -126,15 +128,15 @@ struct InstallationTests {
         #expect(told.contains(#/Ready +yes/#), "\(told)")
     }
 
-    @Test("The journal finds events by their fields")
+    @Test("The journal finds events by their fields", .tags(.installation))
     func journal() throws {
-        #expect(try herd().primary().type("journalctl --quiet MATRIARCH_EVENT=open") != "")
+        #expect(try cluster().primary().type("journalctl --quiet MATRIARCH_EVENT=open") != "")
     }
 
     @Test("What a guard leaves behind when it crashes is ended, and the next one starts Postgres")
     func orphans() throws {
-        let herd = try herd()
-        let machine = try herd.standby()
+        let cluster = try cluster()
+        let machine = try cluster.standby()
         let old = try Lives(machine)
         // One that stands still does not notice that its postmaster is gone.
         let orphan = try machine.type("pgrep --oldest -P \(old.postmaster)").filter(\.isNumber)
@@ -142,36 +144,36 @@ struct InstallationTests {
         waitUntil("the orphan is gone and Postgres is back", every: .milliseconds(300)) {
             (try? machine.attempt("test ! -e /proc/\(orphan) && pg_isready -h localhost -p 5433").status) == 0
         }
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
         #expect(try Lives(machine).proxy == old.proxy)
     }
 
     @Test("Who types the pages on configuring, switching over and trouble gets what they say")
     func everyday() throws {
-        let herd = try herd()
-        let machine = herd.machines[0]
+        let cluster = try cluster()
+        let machine = cluster.machines[0]
         let sections = [("parameters", "Set a parameter on all members"), ("services", "Changing settings")]
         for (page, heading) in sections {
             for block in try Manual.blocks(page, heading) { try machine.type(block) }
         }
         for line in try Manual.blocks("switchover", "By command").flatMap({ $0.split(separator: "\n") }) {
             // Handing over to whom has the role already is refused, and rightly.
-            if line.contains("--to pg2"), try herd.primary().name == "pg2" {
+            if line.contains("--to pg2"), try cluster.primary().name == "pg2" {
                 try machine.type("matriarch switchover --to pg3")
-                try herd.waitUntilWhole()
+                try cluster.waitUntilWhole()
             }
             try machine.type(String(line))
-            try herd.waitUntilWhole()
+            try cluster.waitUntilWhole()
         }
-        let before = try herd.primary()
+        let before = try cluster.primary()
         for block in try Manual.blocks("switchover", "By signal") { try before.type(block) }
-        herd.waitForSuccessor(of: before)
-        try herd.waitUntilWhole()
+        cluster.waitForSuccessor(of: before)
+        try cluster.waitUntilWhole()
     }
 
     @Test("Who types the page on users and databases has them, and in the end has them no more")
     func accounts() throws {
-        let machine = try herd().standby()
+        let machine = try cluster().standby()
         for block in try Manual.blocks("databases", "An application") { try machine.type(block) }
         let blocks = try Manual.blocks("databases", "Other users and databases")
         #expect(try machine.type(blocks[0]).contains("wiki"))
@@ -180,12 +182,14 @@ struct InstallationTests {
         #expect(!left.contains("anna") && !left.contains("shop"), "\(left)")
     }
 
-    @Test("Who types the page on security has rules, verified TLS and new secrets, inside the units' sandbox")
+    @Test(
+        "Who types the page on security has rules, verified TLS and new secrets, inside the units' sandbox",
+        .tags(.installation))
     func security() throws {
-        let herd = try herd()
-        let machine = try herd.standby()
+        let cluster = try cluster()
+        let machine = try cluster.standby()
         func secrets() throws -> Set<String> {
-            Set(try herd.machines.map { try $0.type("sha256sum /etc/matriarch/cluster.secret") })
+            Set(try cluster.machines.map { try $0.type("sha256sum /etc/matriarch/cluster.secret") })
         }
         let before = try secrets()
         let login =
@@ -207,13 +211,13 @@ struct InstallationTests {
             (try? secrets()).map { $0.count == 1 && $0 != before } ?? false
         }
         try machine.type("matriarch access reset")
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
     }
 
     @Test("Who types the page on backups gets back a table that was dropped")
     func backup() throws {
-        let herd = try herd()
-        let (primary, standby) = (try herd.primary(), try herd.standby())
+        let cluster = try cluster()
+        let (primary, standby) = (try cluster.primary(), try cluster.standby())
         for heading in ["Set backups up", "Take and list backups", "Test a restore"] {
             for block in try Manual.blocks("backup", heading) {
                 try standby.type(block, within: .seconds(120))
@@ -230,19 +234,19 @@ struct InstallationTests {
 
     @Test("Who goes on typing there gets back everything, in a new cluster of the same machines")
     func restoration() throws {
-        let herd = try herd()
-        let machine = try herd.standby()
+        let cluster = try cluster()
+        let machine = try cluster.standby()
         // This archives the table that came back.
         try machine.type("matriarch backup verify", within: .seconds(120))
         let blocks = try Manual.blocks("backup", "Restore the whole cluster")
-        for member in herd.machines { try member.type(blocks[0]) }
+        for member in cluster.machines { try member.type(blocks[0]) }
         try machine.type(blocks[1], within: .seconds(120))
         waitUntil("a cluster begins with it", every: .milliseconds(300)) {
-            (try? herd.primary().name) == machine.name
+            (try? cluster.primary().name) == machine.name
         }
         try machine.type("sed -i '/^bootstrap_expect = 1$/d' /etc/matriarch/matriarch.conf")
-        for other in herd.machines where other !== machine { try other.type("systemctl start matriarchd") }
-        try herd.waitUntilWhole()
+        for other in cluster.machines where other !== machine { try other.type("systemctl start matriarchd") }
+        try cluster.waitUntilWhole()
         #expect(try ask(machine, "select number from treasure") == "42\n")
     }
 
@@ -254,9 +258,9 @@ struct InstallationTests {
 
     @Test("A killed agent and a frozen one come back; Postgres, guard and proxy do not notice")
     func agents() throws {
-        let herd = try herd()
-        let primary = try herd.primary()
-        for (machine, signal) in [(primary, "KILL"), (try herd.standby(), "STOP")] {
+        let cluster = try cluster()
+        let primary = try cluster.primary()
+        for (machine, signal) in [(primary, "KILL"), (try cluster.standby(), "STOP")] {
             let lives = try Lives(machine)
             let agent = try machine.property("MainPID", of: "matriarchd")
             try machine.type("kill -\(signal) \(agent)")
@@ -264,36 +268,38 @@ struct InstallationTests {
                 let now = try? machine.property("MainPID", of: "matriarchd")
                 return now != nil && now != "0" && now != agent
             }
-            try herd.waitUntilWhole()
+            try cluster.waitUntilWhole()
             #expect(try Lives(machine) == lives)
         }
-        #expect(try herd.primary().name == primary.name)
+        #expect(try cluster.primary().name == primary.name)
     }
 
-    @Test("A primary whose machine loses its power is replaced, and joins again when it is back")
+    @Test(
+        "A primary whose machine loses its power is replaced, and joins again when it is back",
+        .tags(.installation))
     func power() throws {
-        let herd = try herd()
-        let lost = try herd.primary()
+        let cluster = try cluster()
+        let lost = try cluster.primary()
         try lost.pullPlug()
-        herd.waitForSuccessor(of: lost)
-        try herd.waitUntilWhole(2)
+        cluster.waitForSuccessor(of: lost)
+        try cluster.waitUntilWhole(2)
         try lost.boot()
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
     }
 
     @Test("An upgrade under load, and the way back: Postgres, the primary and its own sessions go on")
     func upgrade() throws {
-        let herd = try herd()
-        let primary = try herd.primary()
+        let cluster = try cluster()
+        let primary = try cluster.primary()
         let bench = "/usr/lib/postgresql/15/bin/pgbench -h localhost -p 5432 -U postgres"
         let password = "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password)"
         try primary.type("\(password) \(bench) -i -q postgres")
         try primary.type(
             "systemd-run -q --unit=load --setenv=\(password) \(bench) -n -c 2 -T 1000 postgres")
-        let lives = try herd.machines.map(Lives.init)
+        let lives = try cluster.machines.map(Lives.init)
         for version in ["99", "98"] {
-            let package = try herd.package(version: version)
-            for machine in herd.machines {
+            let package = try cluster.package(version: version)
+            for machine in cluster.machines {
                 try machine.type("rm -f matriarch_*.deb")
                 try machine.take(package)
                 let typed = try Manual.blocks("upgrade", "Matriarch")[0]
@@ -308,9 +314,9 @@ struct InstallationTests {
                 }
             }
         }
-        try herd.waitUntilWhole()
-        #expect(try herd.machines.map(Lives.init) == lives)
-        #expect(try herd.primary().name == primary.name)
+        try cluster.waitUntilWhole()
+        #expect(try cluster.machines.map(Lives.init) == lives)
+        #expect(try cluster.primary().name == primary.name)
         #expect(try primary.attempt("systemctl is-active load").output == "active\n")
         let complaints = try primary.attempt("journalctl -u load | grep -i -e error -e aborted -e fatal")
         #expect(complaints.output == "")
@@ -319,13 +325,13 @@ struct InstallationTests {
 
     @Test("A restart of the node brings in the new guard; a stop ends all in order")
     func stopping() throws {
-        let herd = try herd()
+        let cluster = try cluster()
         // After an upgrade, and the load that has just ended, the proof that writes work may be a moment old.
-        try herd.waitUntilWhole()
-        let machine = try herd.standby()
+        try cluster.waitUntilWhole()
+        let machine = try cluster.standby()
         let old = try Lives(machine)
         try machine.type("systemctl restart matriarchd")
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
         let new = try Lives(machine)
         #expect(new.guardian != old.guardian)
         #expect(!(try machine.type("readlink /proc/\(new.guardian)/exe").contains("deleted")))
@@ -337,37 +343,37 @@ struct InstallationTests {
         }
         #expect(try machine.attempt("pgrep -u postgres").output == "")
         try machine.type("systemctl start matriarchd")
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
         for block in try Manual.blocks("upgrade", "PostgreSQL, a minor version") { try machine.type(block) }
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
     }
 
     @Test("Who types the page on a major upgrade gets the new version, inside the units' sandbox")
     func majorUpgrade() throws {
-        let herd = try herd()
+        let cluster = try cluster()
         let programs = Files.directory(of: try PostgresInstallation.installed(18).bin)
-        for machine in herd.machines {
+        for machine in cluster.machines {
             try machine.take(directory: programs)
             try machine.type("test -e /usr/lib/postgresql/18 || ln -s \(programs) /usr/lib/postgresql/18")
         }
-        let standby = try herd.standby()
+        let standby = try cluster.standby()
         for block in try Manual.blocks("upgrade", "PostgreSQL, a major version") {
             try standby.type("exec < <(yes yes)\n\(block)", within: .seconds(400))
         }
-        try herd.waitUntilWhole()
+        try cluster.waitUntilWhole()
         try standby.type("systemctl restart matriarchd")
-        try herd.waitUntilWhole()
-        for machine in herd.machines {
+        try cluster.waitUntilWhole()
+        for machine in cluster.machines {
             #expect(try machine.type("cat /var/lib/matriarch/postgres/PG_VERSION") == "18\n")
             #expect(try machine.attempt("systemctl --failed --no-legend 'matriarch*'").output == "")
         }
-        #expect(try ask(herd.primary(), "select number from treasure") == "42\n")
+        #expect(try ask(cluster.primary(), "select number from treasure") == "42\n")
     }
 
     @Test("A node that is removed stops its Postgres and keeps its data until somebody says otherwise")
     func removal() throws {
-        let herd = try herd()
-        let (primary, machine) = (try herd.primary(), try herd.standby())
+        let cluster = try cluster()
+        let (primary, machine) = (try cluster.primary(), try cluster.standby())
         try primary.type("matriarch member remove \(machine.name)")
         let told = try Manual.blocks("install", "Remove").map { try machine.type("exec 2>&1\n\($0)") }
         #expect(told.joined().contains("matriarch: stopping this node"), "\(told)")
@@ -381,13 +387,13 @@ struct InstallationTests {
             apt purge matriarch
             test ! -e /var/lib/matriarch && test ! -e /etc/matriarch
             """)
-        try herd.waitUntilWhole(2)
+        try cluster.waitUntilWhole(2)
     }
 
     @Test("Debian's own cluster is left alone until somebody takes it over, and can be released again")
     func adoption() throws {
         let machine = try #require(
-            try herd().machines.first { try $0.attempt("test -e /etc/matriarch").status != 0 })
+            try cluster().machines.first { try $0.attempt("test -e /etc/matriarch").status != 0 })
         try machine.type(
             """
             pg_createcluster 15 main --start

@@ -8,7 +8,7 @@ enum Manual {
         "install": [
             "On each machine", "The secret", "The settings", "Start", "Passwords", "Remove",
         ],
-        // Also in Tests/ClusterTests/ManagerMovingTests.swift, against Patroni and repmgr.
+        // Also in Tests/ClusterTests/ManagerTests.swift, against Patroni and repmgr.
         "migrate": [
             "1. Prepare", "Patroni", "repmgr", "3. Adopt the primary", "4. Adopt each standby",
             "5. Afterwards",
@@ -41,7 +41,7 @@ enum Manual {
     }
 }
 
-@Suite struct ManualTests {
+@Suite(.tags(.pure)) struct ManualTests {
     /// Who copies a line from the manual must be able to trust it.
     @Test func everyBlockOnOperatingIsTypedByATestOrSaysWhyNot() throws {
         for page in try ManualPage.all() where page.path.hasPrefix("docs/operate/") {

@@ -88,7 +88,7 @@ final class ThreeMachines {
         return outcome.output.filter { $0 != "\n" }
     }
 
-    // MARK: the herd
+    // MARK: the cluster
 
     private struct Report: Decodable {
         struct Member: Decodable {

@@ -2,6 +2,7 @@ import Consensus
 import FoundationEssentials
 import Platform
 import Supervision
+import TestSupport
 import Testing
 
 @testable import Peers
@@ -9,7 +10,7 @@ import Testing
 /// Figures for benchmarks/README.md: MATRIARCH_MEASURE=1 swift test -c release --filter PeersMeasurements
 /// -Xswiftc -enable-testing
 @Suite(
-    .serialized,
+    .tags(.figures), .serialized,
     .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_MEASURE"] != nil, "set MATRIARCH_MEASURE=1"))
 struct PeersMeasurements {
     private let clock = ContinuousClock()

@@ -80,13 +80,13 @@ import Testing
         one.network.setPeers(targets)
         func places() -> [PeerPlace] { targets.flatMap { one.network.places(of: $0) } }
         stage.runUntil("all were tried") {
-            places().count == 5 && places().allSatisfy { $0.peer != nil || $0.trouble != nil }
+            places().count == 5 && places().allSatisfy { $0.peer != nil || $0.failure != nil }
         }
         #expect(places().map(\.peer) == ["pg2", nil, nil, nil, nil])
-        #expect(places()[1].trouble == .refused(.otherCluster(theirs: "test", ours: "main")))
-        #expect(places()[2].trouble == .noAnswer("Connection refused"))
+        #expect(places()[1].failure == .refused(.otherCluster(theirs: "test", ours: "main")))
+        #expect(places()[2].failure == .noAnswer("Connection refused"))
         for place in places()[3...] {
-            guard case .noAddress(let why) = place.trouble else { Issue.record("\(place)"); continue }
+            guard case .noAddress(let why) = place.failure else { Issue.record("\(place)"); continue }
             #expect(why.hasPrefix("nowhere.invalid: "))
         }
     }

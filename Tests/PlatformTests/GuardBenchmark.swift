@@ -8,7 +8,7 @@ import Testing
 ///
 /// Figures, not a test: `benchmarks/guard.sh` runs it.
 @Suite(
-    .requiresPostgres, .serialized,
+    .tags(.figures), .requiresPostgres, .serialized,
     .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_BENCH"] != nil, "run benchmarks/guard.sh"))
 struct GuardBenchmark {
     private static let microsecond = 1000.0

@@ -36,7 +36,7 @@ struct LogTests {
 
     /// A reader that does not read must not hold up the writer; the loss is told once it reads again.
     @Test func aComplaintSaysHowManyWereHeldBack() {
-        var complaint = Complaint()
+        var complaint = ThrottledWarning()
         let said = ([0, 1, 9, 10, 20] as [Int64]).map { second in
             complaint.admit(at: second * 1_000_000_000)?.map { "\($0)=\($1)" }
         }

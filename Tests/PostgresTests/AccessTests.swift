@@ -63,7 +63,7 @@ import Testing
                     a.postgres.accessFindings(within: .seconds(20)).contains {
                         $0.text.contains("ssl is off")
                     })
-                #expect(a.postgres.trial(of: policy, isPooled: false).objection?.line == 2)
+                #expect(a.postgres.trial(of: policy, isPooled: false).refusal?.line == 2)
                 #expect(a.refusal(of: "ann", "a") != "" && a.refusal(of: "bob", "b") == "")
             }
         }
@@ -77,9 +77,9 @@ import Testing
                     "host all all all ldap ldapserver=127.0.0.1 ldapport=\(ldap.port) ldapbasedn=\"o=test\" "
                     + "ldapsearchattribute=cn ldapbinddn=\"cn=search,o=test\" ldapbindpasswd=\"s3cret word\""
                 let policy = try AccessPolicy.checked(rules: rule, ident: "")
-                if let objection = a.postgres.trial(of: policy, isPooled: false).objection {
+                if let refusal = a.postgres.trial(of: policy, isPooled: false).refusal {
                     // Some of conda-forge's builds have no LDAP.
-                    #expect(objection.reason.contains("not supported by this build"))
+                    #expect(refusal.reason.contains("not supported by this build"))
                     #expect(!a.postgres.binDirectory.hasPrefix("/usr/lib/postgresql"))
                     return
                 }
@@ -215,17 +215,17 @@ import Testing
                     "host all all all peer", "host all all all md5 colour=red", "host all all all sspi",
                     "host all all all ldap ldapurl=\"x://me:s3cret@here\"", "host all /( all md5",
                 ] {
-                    let objection = try #require(try trial("\(good)# next\n\(bad)\n\(good)").objection)
-                    #expect(objection.line == 3 && !objection.reason.contains("s3cret"), "\(objection)")
+                    let refusal = try #require(try trial("\(good)# next\n\(bad)\n\(good)").refusal)
+                    #expect(refusal.line == 3 && !refusal.reason.contains("s3cret"), "\(refusal)")
                 }
-                let ident = try trial(good, ident: "m a b\nm /( b\n").objection
+                let ident = try trial(good, ident: "m a b\nm /( b\n").refusal
                 #expect(ident?.isOfIdent == true && ident?.line == 2)
                 #expect(a.refusal(of: "bob", "b") == "" && a.refusal(of: "old", "o") != "")
                 let initial = try AccessProposal(
                     rulesPath: a.postgres.data("pg_hba.conf"), identPath: a.postgres.data("pg_ident.conf"))
                 let warned = a.postgres.trial(of: try initial.policy(after: nil), isPooled: true)
                 #expect(
-                    warned.objection == nil && "\(warned)".contains("anybody")
+                    warned.refusal == nil && "\(warned)".contains("anybody")
                         && "\(warned)".contains("pooler"))
                 #expect("\(try trial("host all postgres all reject\n" + good))".contains("a superuser"))
 

@@ -7,7 +7,7 @@ import Testing
 
 @testable import Postgres
 
-@Suite(.serialized) struct ArchiveTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct ArchiveTests {
     /// Two primaries die while the archive is away. Timeline 2 was used by a dead branch, and 3 and 5 never.
     private static func twoFailovers(_ kind: ArchiveStage.Kind) throws {
         let stage = try ArchiveStage(kind)
@@ -57,7 +57,7 @@ import Testing
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.opaque) } }
     }
 
-    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major >= 15))
+    @Test(.tags(.from15), .requiresPostgres, .enabled(if: ChosenPostgres.major >= 15))
     func whatTwoPrimariesLeftIsArchivedByALibrary() async {
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.library) } }
     }
@@ -167,7 +167,7 @@ import Testing
                 let from = try a.position
                 try Files.replace(stage.place + "/hangs", "")
                 let name = try a.fillSegment()
-                let round = ArchiveRound(plan: ArchivePlan(from: from), patience: .milliseconds(200))
+                let round = ArchiveRound(plan: ArchivePlan(from: from), failingTime: .milliseconds(200))
                 let told = try waitFor("the hang is told") { try round.run(in: a.context).failure }
                 #expect(told.contains(name))
                 #expect(try a.round(from: from).upTo <= from)

@@ -11,15 +11,15 @@ import Testing
     private static let segment: UInt64 = 16 << 20
 
     @Test func aReleaseInWhichACommitMayGoAloneIsRefusedForQuorumDurability() {
-        func objection(_ release: String) -> String? {
-            PostgresInstance.objection(toRelease: "postgres (PostgreSQL) \(release)\n")?.description
+        func refusal(_ release: String) -> String? {
+            PostgresInstance.refusal(toRelease: "postgres (PostgreSQL) \(release)\n")?.description
         }
         for release in ["14.17", "15.12 (Debian 15.12-0+deb12u2)", "16.8", "17.4"] {
-            #expect(objection(release)?.contains("or newer does not") == true, "\(release)")
+            #expect(refusal(release)?.contains("or newer does not") == true, "\(release)")
         }
-        #expect(objection("15.12")?.contains("15.13 or newer") == true)
+        #expect(refusal("15.12")?.contains("15.13 or newer") == true)
         for release in ["14.18", "15.13", "15.18 (Debian 15.18-0+deb12u1)", "16.9", "17.5", "18.0"] {
-            #expect(objection(release) == nil, "\(release)")
+            #expect(refusal(release) == nil, "\(release)")
         }
     }
 

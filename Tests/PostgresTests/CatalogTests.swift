@@ -99,11 +99,11 @@ struct MadeUpArchive {
         var catalog = try archive.catalog()
         #expect(catalog.gaps.count == 1)
         #expect(
-            catalog.trouble == "the WAL archive lacks 000000010000000000000006 to 000000010000000000000007, "
+            catalog.failure == "the WAL archive lacks 000000010000000000000006 to 000000010000000000000007, "
                 + "so no restore gets past 0/6000000")
         archive.backUp(in: 9)
         catalog = try archive.catalog()
-        #expect(catalog.trouble == nil && catalog.gaps.count == 1)
+        #expect(catalog.failure == nil && catalog.gaps.count == 1)
         #expect(catalog.spans.map { $0.from.time...$0.to.time } == [311...600, 911...1100])
         let times: [Int64] = [310, 311, 410, 411, 600, 601, 911, 1101]
         let chosen = times.map { catalog.choice(forTime: $0)?.backup.label }
@@ -175,7 +175,7 @@ struct MadeUpArchive {
         archive.backUp(in: 5, on: 2)
         let choice = try #require(try archive.catalog().latestChoice)
         #expect(choice.span.targetTimeline(from: choice.backup) == "current")
-        #expect(try archive.catalog().trouble == nil)
+        #expect(try archive.catalog().failure == nil)
         archive.fork(to: 3, in: 7)
         #expect(try archive.catalog().spans.map(\.timeline) == [3])
     }

@@ -68,7 +68,7 @@ import Testing
     }
 }
 
-@Suite(.serialized) struct CloneNeedsMovingTests {
+@Suite(.tags(.migration), .serialized) struct CloneNeedsMovingTests {
     @Test(.requiresPostgres) func aMissingLocaleIsAwaitedUntilTheCloneIsCancelled() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -104,9 +104,9 @@ import Testing
                 let plan = ClonePlan(
                     member: a.member.id, source: a.upstream(a, timeline: 1, valid: false),
                     systemIdentifier: 1, configuration: a.configuration(asPrimary: false, timeline: 1))
-                let trouble = context.outcome(of: .clone(plan)).result.trouble ?? ""
-                #expect(trouble.contains("data_directory = '/proc'"), "\(trouble)")
-                #expect(trouble.contains("mount the disk at its parent directory"), "\(trouble)")
+                let failure = context.outcome(of: .clone(plan)).result.failure ?? ""
+                #expect(failure.contains("data_directory = '/proc'"), "\(failure)")
+                #expect(failure.contains("mount the disk at its parent directory"), "\(failure)")
                 #expect(postgres.selfReport(within: .seconds(1)).first?.subject == "disk")
             }
         }

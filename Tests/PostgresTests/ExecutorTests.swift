@@ -19,7 +19,7 @@ import Testing
                 try a.arm()
                 let configuration = a.configuration(asPrimary: true)
                 #expect(try driver.perform(.startPrimary(configuration)).result == .done)
-                #expect(try driver.perform(.configure(configuration)).result.trouble == nil)
+                #expect(try driver.perform(.configure(configuration)).result.failure == nil)
                 driver.await("a primary is reported") { $0.state == .primary }
                 #expect(try driver.perform(.checkpoint()).result == .done)
                 driver.await("its checkpoint is reported") { $0.checkpointTimeline == 1 }

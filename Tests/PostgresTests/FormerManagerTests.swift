@@ -7,7 +7,7 @@ import Testing
 @testable import Migration
 @testable import Postgres
 
-/// Programs that only wait stand in for the managers here; `ManagerMovingTests` has the real ones.
+/// Programs that only wait stand in for the managers here; `ManagerTests` has the real ones.
 @Suite struct FormerManagerTests {
     private struct Place {
         let directory: TemporaryDirectory
@@ -179,7 +179,7 @@ import Testing
         func round(_ joined: [String], reached: Bool = true) throws -> String {
             let here = reached ? try primary.position : nil
             let goals = joined.map { SlotGoal(slot: $0, reached: here, streamsElsewhere: true) }
-            return try primary.complete(.tendSlots(SlotCare(goals)))
+            return try primary.complete(.maintainSlots(SlotCare(goals)))
         }
         #expect(try round([member], reached: false) == "")
         #expect(try round([member]).contains("slot b is dropped"))

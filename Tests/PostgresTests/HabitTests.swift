@@ -24,7 +24,7 @@ import Testing
                     """
                 _ = try app.query(trap, until: Deadline.after(.seconds(5)))
                 try a.perform(.configure(a.configuration(asPrimary: true)))
-                #expect(a.attempt(.tendSlots(SlotCare([]))).result.trouble == nil)
+                #expect(a.attempt(.maintainSlots(SlotCare([]))).result.failure == nil)
                 #expect(try a.sql("select rolsuper from pg_roles where rolname = 'app'") == "f")
             }
         }
@@ -58,7 +58,7 @@ import Testing
                 try a.sql("revoke all on database postgres from public")
                 try a.sql("alter role repluser valid until '2020-01-01'")
                 let fresh = try Instance.freshContext(of: a)
-                #expect(fresh.outcome(of: .configure(a.configuration(asPrimary: true))).result.trouble == nil)
+                #expect(fresh.outcome(of: .configure(a.configuration(asPrimary: true))).result.failure == nil)
                 _ = try a.openRemote("repluser", Instance.credentials.replicationPassword)
             }
         }

@@ -20,7 +20,7 @@ extension Instance {
     func enforce(_ rules: String, ident: String = "") throws -> AccessPolicy {
         let policy = try AccessPolicy.checked(rules: rules, ident: ident)
         let trial = postgres.trial(of: policy, isPooled: false)
-        try #require(trial.objection == nil && trial.obstacle == nil, "\(trial)")
+        try #require(trial.refusal == nil && trial.obstacle == nil, "\(trial)")
         try perform(.configure(configuration(with: policy)))
         return policy
     }

@@ -41,19 +41,19 @@ import Testing
                     ],
                     workingDirectory: data, until: Deadline.after(.seconds(60)))
                 try #require(exit.isSuccess)
-                func objection(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {
+                func refusal(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {
                     let before = try Files.readText("\(data)/\(file)")
                     try Files.replace("\(data)/\(file)", before + lines + "\n")
-                    let objection = try DryStart(TrialServer(a.postgres)).failure()
+                    let refusal = try DryStart(TrialServer(a.postgres)).failure()
                     try Files.replace("\(data)/\(file)", before)
-                    return objection ?? "none"
+                    return refusal ?? "none"
                 }
                 let files = try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() }
                 for sound in [
                     "", "ssl = on", "shared_preload_libraries = 'pg_stat_statements, pg_prewarm'",
                     "logging_collector = on", "wal_level = minimal", "data_directory = '\(data)'",
                 ] {
-                    #expect(try objection(sound) == "none", "\(sound)")
+                    #expect(try refusal(sound) == "none", "\(sound)")
                 }
                 let faults = [
                     ("shared_buffers = much", "invalid value for parameter \"shared_buffers\""),
@@ -69,12 +69,12 @@ import Testing
                     ("unix_socket_permissions = 0", "from Postgres' socket"),
                 ]
                 for (lines, said) in faults {
-                    let found = try objection(lines)
+                    let found = try refusal(lines)
                     #expect(found.contains(said), "\(lines): \(found)")
                 }
                 #expect(
-                    try objection("host all all all guess", in: "matriarch_hba.conf").contains("\"guess\""))
-                #expect(try objection("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
+                    try refusal("host all all all guess", in: "matriarch_hba.conf").contains("\"guess\""))
+                #expect(try refusal("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
                 var without = a.postgres
                 without.binDirectory = "/usr/lib/absent"
                 let failure = try DryStart(TrialServer(without)).failure()
@@ -83,7 +83,7 @@ import Testing
                 #expect(try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() } == files)
                 #expect(try a.sql("select 1") == "1")
                 try a.perform(.stop(bound: .seconds(20)))
-                #expect(try objection("") == "none")
+                #expect(try refusal("") == "none")
             }
         }
     }

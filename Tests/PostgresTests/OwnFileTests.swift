@@ -8,7 +8,7 @@ import Testing
 @testable import Postgres
 
 /// What people and tools leave in a data directory survives rewinds and clones, and disturbs neither.
-@Suite(.serialized) struct OwnFileTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct OwnFileTests {
     private static let own = #"""
         mkdir -p log conf.d pg_logs/old ../outside closed pg_wal/lost+found base/lost+found
         echo 'PANIC: the last words' > log/postgresql.log

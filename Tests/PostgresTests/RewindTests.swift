@@ -132,8 +132,8 @@ import Testing
                 try Files.replaceDurably(stray, [0])
                 #expect(chmod(stray, 0) == 0)
                 let result = split.a.attempt(.rewind(split.plan)).result
-                #expect(result == .failed(result.trouble ?? ""))
-                #expect(result.trouble?.contains("stray.bak") == true, "\(result)")
+                #expect(result == .failed(result.failure ?? ""))
+                #expect(result.failure?.contains("stray.bak") == true, "\(result)")
                 #expect(!Files.exists(split.a.postgres.tornMarker))
                 try Files.removeDurably(stray)
                 try split.a.perform(.rewind(split.plan))
@@ -149,8 +149,8 @@ import Testing
                 var plan = split.plan
                 plan.source.timeline = 4
                 let outcome = split.a.attempt(.rewind(plan))
-                #expect(outcome.result == .failed(outcome.result.trouble ?? ""))
-                #expect(outcome.result.trouble?.contains("not 4 yet") == true)
+                #expect(outcome.result == .failed(outcome.result.failure ?? ""))
+                #expect(outcome.result.failure?.contains("not 4 yet") == true)
                 // And what pg_rewind thinks of it must be what the document says.
                 plan = split.plan
                 plan.divergence.fork.lsn = LSN(split.divergence.fork.lsn.bytes - 8)

@@ -15,18 +15,18 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 try a.sql("alter role postgres password 'by hand'")
-                #expect(try a.tendAsNewAgent(a.configuration(asPrimary: true)) == [])
+                #expect(try a.maintainAsNewAgent(a.configuration(asPrimary: true)) == [])
                 #expect(a.letsIn("postgres", "by hand"))
 
                 try a.sql("alter role postgres nologin nosuperuser valid until '2020-01-01'")
                 let row = "select row(rolcanlogin, rolsuper, rolvaliduntil < now()) from pg_roles"
-                _ = try a.tendAsNewAgent(a.rotated(1, "first"))
+                _ = try a.maintainAsNewAgent(a.rotated(1, "first"))
                 #expect(try a.sql(row + " where rolname = 'postgres'") == "(f,f,t)")
                 try a.sql("alter role postgres login valid until 'infinity'")
                 #expect(a.letsIn("postgres", "first") && !a.letsIn("postgres", "by hand"))
 
                 try a.sql("drop role postgres")
-                _ = try a.tendAsNewAgent(a.rotated(1, "first"))
+                _ = try a.maintainAsNewAgent(a.rotated(1, "first"))
                 #expect(try a.sql(row + " where rolname = 'postgres'") == nil)
                 try a.perform(.configure(a.rotated(2, "second")))
                 #expect(a.letsIn("postgres", "second"))
@@ -69,10 +69,10 @@ import Testing
                 try a.found()
                 var configuration = a.configuration(asPrimary: true)
                 configuration.credentials.replicationPassword = "rotated"
-                #expect(try a.notes(of: [.configure(configuration), .tendSlots(SlotCare([]))]) == [])
+                #expect(try a.notes(of: [.configure(configuration), .maintainSlots(SlotCare([]))]) == [])
                 #expect(a.letsIn("repluser", "rotated"))
                 try a.sql("alter role repluser password 'by hand'")
-                #expect(try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("changed by hand"))
+                #expect(try a.notes(of: [.maintainSlots(SlotCare([]))]).joined().contains("changed by hand"))
                 #expect(a.letsIn("repluser", "rotated"))
             }
         }
@@ -105,7 +105,8 @@ import Testing
                     waitUntil("the standby refuses the role") { (try? b.open()) == nil }
                     #expect(try b.postgres.openSession(until: deadline).user == "The boss")
                     try b.perform(.configure(b.configuration(asPrimary: false)))
-                    #expect(try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("may log in as"))
+                    #expect(
+                        try a.notes(of: [.maintainSlots(SlotCare([]))]).joined().contains("may log in as"))
                     waitUntil("the standby takes the role") { (try? b.open()) != nil }
                 }
                 #expect(try files.map { try Files.readText($0) } == before)
@@ -166,8 +167,8 @@ extension Instance {
         return configuration
     }
 
-    fileprivate func tendAsNewAgent(_ configuration: ManagedConfiguration) throws -> [String] {
-        try notes(of: [.configure(configuration), .tendSlots(SlotCare([]))], verified: Verified())
+    fileprivate func maintainAsNewAgent(_ configuration: ManagedConfiguration) throws -> [String] {
+        try notes(of: [.configure(configuration), .maintainSlots(SlotCare([]))], verified: Verified())
     }
 
     /// Carries orders out that must succeed, and returns what they report to the operator.
@@ -178,7 +179,7 @@ extension Instance {
             cancellation: Cancellation(),
             tell: { if case .note(let text) = $0 { notes.withLock { $0.append(text) } } },
             statusQuery: StatusQuery(postgres))
-        for order in orders { try #require(context.outcome(of: order).result.trouble == nil) }
+        for order in orders { try #require(context.outcome(of: order).result.failure == nil) }
         return notes.withLock { $0 }
     }
 }

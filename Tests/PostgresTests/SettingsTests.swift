@@ -87,8 +87,8 @@ import Testing
                     return a.postgres.trial(of: [setting], reset: [], isQuorum: true, within: .seconds(10))
                 }
                 #expect(trial("max_connections", "150").needRestart == ["max_connections"])
-                #expect(trial("max_connections", "6").objection?.contains("kept for superusers") == true)
-                #expect(trial("search_path", "it's \\ here").objection?.contains("List syntax") == true)
+                #expect(trial("max_connections", "6").refusal?.contains("kept for superusers") == true)
+                #expect(trial("search_path", "it's \\ here").refusal?.contains("List syntax") == true)
                 #expect(trial("timezone", "UTC") == SettingsTrial())
                 try a.alter("work_mem = '5MB'")
                 #expect(trial("work_mem", "6MB").overruled == ["work_mem"])
@@ -128,7 +128,7 @@ import Testing
                 // It is there, and no session can load it.
                 let library = PostgresSetting("session_preload_libraries", a.postgres.program("postgres"))
                 let trial = a.postgres.trial(of: [library], reset: [], isQuorum: false, within: .seconds(10))
-                #expect(trial.objection?.hasPrefix("sessions would end with it") == true, "\(trial)")
+                #expect(trial.refusal?.hasPrefix("sessions would end with it") == true, "\(trial)")
                 var wanted = a.configuration(asPrimary: true)
                 wanted.settings = [library]
                 try a.perform(.configure(wanted))

@@ -178,16 +178,16 @@ import Testing
                     openssl req -new -key db.key -subj /CN=db |
                         openssl x509 -req -CA ca.crt -CAkey ca.key -days -1 -out old.crt
                     """)
-                func objection(_ settings: [String: String], _ tls: TLSTrial = TLSTrial()) -> String {
+                func trial(_ settings: [String: String], _ tls: TLSTrial = TLSTrial()) -> String {
                     let given = settings.map { PostgresSetting($0, $1.replacing("@", with: room + "/")) }
                     return a.postgres.trial(
                         of: given, reset: [], isQuorum: false, tls: tls, within: .seconds(10)
                     )
-                    .objection ?? "none"
+                    .refusal ?? "none"
                 }
                 let own = ["ssl": "on", "ssl_cert_file": "@db.crt", "ssl_key_file": "@db.key"]
-                #expect(objection(["ssl": "on"]).contains("needs a usable certificate"))
-                #expect(objection(own) == "none")
+                #expect(trial(["ssl": "on"]).contains("needs a usable certificate"))
+                #expect(trial(own) == "none")
                 let wrong = [
                     ("ssl_cert_file", "@none", "No such file"), ("ssl_cert_file", "@pipe", "regular file"),
                     ("ssl_cert_file", "@ca.crl", "no usable certificate"),
@@ -198,15 +198,15 @@ import Testing
                 ]
                 for (name, value, reason) in wrong {
                     #expect(
-                        objection(own.merging([name: value]) { $1 }).contains(reason), "\(name) = \(value)")
+                        trial(own.merging([name: value]) { $1 }).contains(reason), "\(name) = \(value)")
                 }
-                #expect(objection(["ssl": "on"], TLSTrial(wanted: true)) == "none")
+                #expect(trial(["ssl": "on"], TLSTrial(wanted: true)) == "none")
                 try a.configure(.at(.offered))
-                #expect(objection(["ssl": "off"]).contains("config set tls=off"))
+                #expect(trial(["ssl": "off"]).contains("config set tls=off"))
                 let off = TLSTrial(wanted: false, rules: "# mine\n hostssl all all all scram-sha-256\n")
-                #expect(objection([:], off).contains("hostssl"))
-                #expect(objection(own, off) == "none")
-                #expect(objection([:], TLSTrial(wanted: false, rules: "# hostssl\n")) == "none")
+                #expect(trial([:], off).contains("hostssl"))
+                #expect(trial(own, off) == "none")
+                #expect(trial([:], TLSTrial(wanted: false, rules: "# hostssl\n")) == "none")
             }
         }
     }

@@ -8,7 +8,7 @@ import Testing
 @testable import Postgres
 
 /// `pg_wal` outside the data directory: by `wal_directory`, or by a link that somebody made.
-@Suite(.serialized) struct WALPlaceTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct WALPlaceTests {
     private static func expectWAL(
         of node: Instance, in name: String, sourceLocation: SourceLocation = #_sourceLocation
     ) throws {

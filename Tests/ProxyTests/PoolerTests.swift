@@ -66,10 +66,10 @@ struct PoolerTests {
 
     @Test func whoHasGoneIsIntroducedAsNobody() throws {
         let client = try #require(SocketAddress(host: "10.1.2.3", port: 40_000))
-        let door = try #require(SocketAddress(host: "10.0.0.1", port: 5432))
-        let known = ProxyProtocolHeader.bytes(client: client, listener: door)
+        let endpoint = try #require(SocketAddress(host: "10.0.0.1", port: 5432))
+        let known = ProxyProtocolHeader.bytes(client: client, listener: endpoint)
         #expect(known.suffix(16) == [0x21, 0x11, 0, 12, 10, 1, 2, 3, 10, 0, 0, 1, 0x9C, 0x40, 0x15, 0x38])
-        #expect(ProxyProtocolHeader.bytes(client: nil, listener: door).suffix(4) == [0x20, 0, 0, 0])
+        #expect(ProxyProtocolHeader.bytes(client: nil, listener: endpoint).suffix(4) == [0x20, 0, 0, 0])
     }
 }
 

@@ -4,7 +4,7 @@ import Platform
 /// A socket for tests: every call waits, but never longer than ten seconds. One thread at a time uses it.
 final class Wire: @unchecked Sendable {
     struct Failure: Error, CustomStringConvertible { let description: String }
-    private static let patience: Int32 = 60_000
+    private static let timeout: Int32 = 60_000
 
     let fd: Int32
     private var isOpen = true
@@ -96,7 +96,7 @@ final class Wire: @unchecked Sendable {
     }
 
     private func wait(_ events: Int32) throws {
-        if !ready(events, within: Self.patience) { throw Failure(description: "nothing happened for 60 s") }
+        if !ready(events, within: Self.timeout) { throw Failure(description: "nothing happened for 60 s") }
     }
 
     private func ready(_ events: Int32, within milliseconds: Int32) -> Bool {

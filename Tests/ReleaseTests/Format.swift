@@ -46,8 +46,8 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "upgrade-request", type: UpgradeHandler.Request.self),
         Format(name: "upgrade-answer", type: UpgradeHandler.Answer.self),
         Format(name: "upgrade-report", type: UpgradeReport.self),
-        Format(name: "parcel-piece", type: ParcelPiece.self),
-        Format(name: "parcel-answer", type: ParcelLink.Answer.self),
+        Format(name: "parcel-piece", type: CatalogArchivePiece.self),
+        Format(name: "parcel-answer", type: CatalogArchiveLink.Answer.self),
         Format(name: "repository-note", type: RepositoryNote.self),
         // A later release finishes what a crash has interrupted.
         Format(name: "release-mark", type: ReleaseMark.self),

@@ -11,7 +11,9 @@ extension Surface {
     static var routes: [String] { Endpoints.all.flatMap(\.paths).map { "route \($0)" } }
 
     static var metrics: [String] {
-        let own = Metric.all.map { ($0.name, $0.kind, $0.labels + ($0.isOfHerd ? ["cluster", "node"] : [])) }
+        let own = Metric.all.map {
+            ($0.name, $0.kind, $0.labels + ($0.isOfCluster ? ["cluster", "node"] : []))
+        }
         let postgres = PostgresView.all.flatMap { view in
             view.columns.map { ("\(view.prefix)_\($0.name)", $0.kind, view.labelNames) }
         }

@@ -32,42 +32,44 @@ import Testing
         }
     }
 
-    private func adopting(_ standby: Standby) -> Herd {
-        let herd = Herd(1, lease: .seconds(2)) { $0.synchronousMode = .quorum }
-        let (primary, own) = logs(standby, herd.world)
-        herd.machine("a").adopt(primary, asStandby: false)
+    private func adopting(_ standby: Standby) -> Cluster {
+        let cluster = Cluster(1, lease: .seconds(2)) { $0.synchronousMode = .quorum }
+        let (primary, own) = logs(standby, cluster.world)
+        cluster.machine("a").adopt(primary, asStandby: false)
         for (member, log) in [("b", own), ("c", primary)] as [(MemberID, Log)] {
-            herd.join(member)
-            herd.machine(member).adopt(log, asStandby: true)
+            cluster.join(member)
+            cluster.machine(member).adopt(log, asStandby: true)
         }
-        return herd
+        return cluster
     }
 
     @Test(arguments: Standby.allCases)
     func aStandbyFollowsOrIsRewoundAndCanTakeOver(_ standby: Standby) {
-        let herd = adopting(standby)
-        expectWhole(herd, within: .seconds(40))
-        #expect(herd.lastCause == .founded)
-        #expect(herd.rewinds == standby.rewinds && herd.clones == standby.clones, "\(herd.traceTail)")
-        herd.run(for: .seconds(5))
-        herd.crash("a")
-        herd.run(for: .seconds(8))
-        herd.boot("a")
-        expectWhole(herd, within: .seconds(40))
-        #expect(herd.lostWrites == 0 && herd.timeline("b") == 3 && herd.clones == standby.clones)
+        let cluster = adopting(standby)
+        expectWhole(cluster, within: .seconds(40))
+        #expect(cluster.lastCause == .founded)
+        #expect(
+            cluster.rewinds == standby.rewinds && cluster.clones == standby.clones, "\(cluster.traceTail)")
+        cluster.run(for: .seconds(5))
+        cluster.crash("a")
+        cluster.run(for: .seconds(8))
+        cluster.boot("a")
+        expectWhole(cluster, within: .seconds(40))
+        #expect(cluster.lostWrites == 0 && cluster.timeline("b") == 3 && cluster.clones == standby.clones)
     }
 
     @Test(arguments: ["a", "b"] as [MemberID])
     func aLossAtAnyMomentCostsNoClone(_ lost: MemberID) {
         for moment in stride(from: 400, through: 6000, by: 400) {
-            let herd = adopting(.onAnOlderTimeline)
-            herd.run(for: .milliseconds(moment))
-            herd.crash(lost)
-            herd.run(for: .seconds(1))
-            herd.boot(lost)
-            expectWhole(herd, within: .seconds(60))
+            let cluster = adopting(.onAnOlderTimeline)
+            cluster.run(for: .milliseconds(moment))
+            cluster.crash(lost)
+            cluster.run(for: .seconds(1))
+            cluster.boot(lost)
+            expectWhole(cluster, within: .seconds(60))
             #expect(
-                herd.clones == 0 && herd.systemIdentifier("b") == Machine.adoptedSystem, "at \(moment) ms")
+                cluster.clones == 0 && cluster.systemIdentifier("b") == Machine.adoptedSystem,
+                "at \(moment) ms")
         }
     }
 }

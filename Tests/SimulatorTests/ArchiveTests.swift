@@ -1,5 +1,6 @@
 import Consensus
 import Supervision
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -11,80 +12,82 @@ import Testing
     private let everyone: [MemberID] = ["a", "b", "c", "d", "e"]
 
     /// A cluster whose archive has been failing for half a minute.
-    private func withFailingArchive() -> Herd {
-        let herd = Herd(5, lease: .seconds(2)) { ($0.synchronousMode, $0.archives) = (.quorum, true) }
-        #expect(herd.run(within: .seconds(60)) { $0.isWhole } != nil)
-        herd.run(for: .seconds(25))
-        herd.world.archive.failsUntil = herd.now + .seconds(3600)
-        herd.run(for: .seconds(30))
-        return herd
+    private func withFailingArchive() -> Cluster {
+        let cluster = Cluster(5, lease: .seconds(2)) { ($0.synchronousMode, $0.archives) = (.quorum, true) }
+        #expect(cluster.run(within: .seconds(60)) { $0.isWhole } != nil)
+        cluster.run(for: .seconds(25))
+        cluster.world.archive.failsUntil = cluster.now + .seconds(3600)
+        cluster.run(for: .seconds(30))
+        return cluster
     }
 
-    private func failOver(_ herd: Herd) throws -> MemberID {
-        let former = try #require(herd.primary)
-        herd.crash(former)
-        try #require(herd.run(within: .seconds(30)) { $0.primary != nil } != nil)
+    private func failOver(_ cluster: Cluster) throws -> MemberID {
+        let former = try #require(cluster.primary)
+        cluster.crash(former)
+        try #require(cluster.run(within: .seconds(30)) { $0.primary != nil } != nil)
         return former
     }
 
-    private func expectRestorable(_ herd: Herd, sourceLocation: SourceLocation = #_sourceLocation) throws {
-        herd.world.archive.failsUntil = .zero
-        try #require(herd.run(within: .seconds(60)) { $0.primary != nil } != nil)
-        let primary = try #require(herd.primary)
-        let log = try #require(herd.machine(primary).postgres.directory?.log)
-        herd.run(for: .seconds(40))
-        #expect(herd.world.firstHole(in: log, before: log.end) == nil, sourceLocation: sourceLocation)
-        #expect(herd.world.archive.givenUp.isEmpty, sourceLocation: sourceLocation)
-        #expect(herd.violation == nil, "\(herd.traceTail)", sourceLocation: sourceLocation)
+    private func expectRestorable(_ cluster: Cluster, sourceLocation: SourceLocation = #_sourceLocation)
+        throws
+    {
+        cluster.world.archive.failsUntil = .zero
+        try #require(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil)
+        let primary = try #require(cluster.primary)
+        let log = try #require(cluster.machine(primary).postgres.directory?.log)
+        cluster.run(for: .seconds(40))
+        #expect(cluster.world.firstHole(in: log, before: log.end) == nil, sourceLocation: sourceLocation)
+        #expect(cluster.world.archive.givenUp.isEmpty, sourceLocation: sourceLocation)
+        #expect(cluster.violation == nil, "\(cluster.traceTail)", sourceLocation: sourceLocation)
     }
 
     @Test func theNewPrimaryArchivesWhatTwoLostOnesLeft() throws {
-        let herd = withFailingArchive()
-        _ = try failOver(herd)
-        herd.run(for: .seconds(30))
-        _ = try failOver(herd)
-        herd.run(for: .seconds(30))
-        try expectRestorable(herd)
+        let cluster = withFailingArchive()
+        _ = try failOver(cluster)
+        cluster.run(for: .seconds(30))
+        _ = try failOver(cluster)
+        cluster.run(for: .seconds(30))
+        try expectRestorable(cluster)
     }
 
-    @Test(arguments: Loss.allCases, [400, 1500])
+    @Test(.tags(.longSweep), arguments: Loss.allCases, [400, 1500])
     func aLossWhileItCatchesUpIsSurvived(_ loss: Loss, _ moment: Int) throws {
-        let herd = withFailingArchive()
-        let former = try failOver(herd)
-        herd.world.archive.failsUntil = .zero
-        herd.run(for: .milliseconds(moment))
-        let (primary, left) = (try #require(herd.primary), everyone.filter { $0 != former })
+        let cluster = withFailingArchive()
+        let former = try failOver(cluster)
+        cluster.world.archive.failsUntil = .zero
+        cluster.run(for: .milliseconds(moment))
+        let (primary, left) = (try #require(cluster.primary), everyone.filter { $0 != former })
         switch loss {
-        case .primary: herd.crash(primary)
+        case .primary: cluster.crash(primary)
         case .agentOfPrimary, .everyAgent:
             let agents = loss == .everyAgent ? left : [primary]
-            agents.forEach(herd.killAgent)
-            agents.forEach(herd.startAgent)
+            agents.forEach(cluster.killAgent)
+            agents.forEach(cluster.startAgent)
         case .everything:
-            left.forEach(herd.crash)
-            left.forEach(herd.boot)
+            left.forEach(cluster.crash)
+            left.forEach(cluster.boot)
         }
-        try expectRestorable(herd)
+        try expectRestorable(cluster)
     }
 
     @Test func aClonedPrimaryFetchesWhatItNeverHad() throws {
-        let herd = withFailingArchive()
-        let primary = try #require(herd.primary)
+        let cluster = withFailingArchive()
+        let primary = try #require(cluster.primary)
         let target: MemberID = primary == "a" ? "b" : "a"
-        let clones = herd.clones
-        herd.ask(.reinitialize(target), of: primary)
-        try #require(herd.run(within: .seconds(60)) { $0.clones > clones && $0.isWhole } != nil)
-        herd.run(for: .seconds(5))
-        herd.switchover(to: target, at: primary)
-        try #require(herd.run(within: .seconds(60)) { $0.primary == target && $0.isWhole } != nil)
-        try expectRestorable(herd)
+        let clones = cluster.clones
+        cluster.ask(.reinitialize(target), of: primary)
+        try #require(cluster.run(within: .seconds(60)) { $0.clones > clones && $0.isWhole } != nil)
+        cluster.run(for: .seconds(5))
+        cluster.switchover(to: target, at: primary)
+        try #require(cluster.run(within: .seconds(60)) { $0.primary == target && $0.isWhole } != nil)
+        try expectRestorable(cluster)
     }
 
     @Test func membersLetGoOfWhatIsArchived() throws {
-        let herd = withFailingArchive()
-        let held = herd.world.machines.compactMap { $0.postgres.directory?.files.oldest }
-        try expectRestorable(herd)
-        let now = herd.world.machines.compactMap { $0.postgres.directory?.files.oldest }
+        let cluster = withFailingArchive()
+        let held = cluster.world.machines.compactMap { $0.postgres.directory?.files.oldest }
+        try expectRestorable(cluster)
+        let now = cluster.world.machines.compactMap { $0.postgres.directory?.files.oldest }
         #expect(now.count == 5 && now.allSatisfy { oldest in held.allSatisfy { oldest > $0 } })
     }
 }

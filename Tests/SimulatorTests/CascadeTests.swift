@@ -6,70 +6,70 @@ import Testing
 
 /// The tag `replicatefrom` (protocol: Relays).
 @Suite struct CascadeTests {
-    private func cascading(_ mode: Durability.Mode) -> Herd {
-        let herd = Herd(3, lease: .seconds(2)) {
+    private func cascading(_ mode: Durability.Mode) -> Cluster {
+        let cluster = Cluster(3, lease: .seconds(2)) {
             ($0.synchronousMode, $0.tags["c"]) = (mode, ["replicatefrom=b"])
         }
-        expectWhole(herd, within: .seconds(30))
-        herd.run(for: .seconds(2))
-        if herd.primary != "a" { herd.switchover(to: "a", at: "a") }
-        expect(herd, "c", streamsFrom: "b")
-        herd.run(for: .seconds(2))
-        return herd
+        expectWhole(cluster, within: .seconds(30))
+        cluster.run(for: .seconds(2))
+        if cluster.primary != "a" { cluster.switchover(to: "a", at: "a") }
+        expect(cluster, "c", streamsFrom: "b")
+        cluster.run(for: .seconds(2))
+        return cluster
     }
 
-    private func expect(_ herd: Herd, _ member: MemberID, streamsFrom source: MemberID) {
-        let reached = herd.run(within: .seconds(60)) { $0.source(of: member) == source && $0.isWhole }
-        #expect(reached != nil && herd.violation == nil, "\(herd.complaint ?? "") \(herd.traceTail)")
+    private func expect(_ cluster: Cluster, _ member: MemberID, streamsFrom source: MemberID) {
+        let reached = cluster.run(within: .seconds(60)) { $0.source(of: member) == source && $0.isWhole }
+        #expect(reached != nil && cluster.violation == nil, "\(cluster.complaint ?? "") \(cluster.traceTail)")
     }
 
     @Test(arguments: [Durability.Mode.off, .automatic, .quorum, .quorumStrict])
     func theStandbyGoesToThePrimaryWhileItsSourceIsAway(_ mode: Durability.Mode) {
-        let herd = cascading(mode)
-        #expect(herd.document?.durability.isQuorum == (mode != .off))
-        herd.crash("b")
-        expect(herd, "c", streamsFrom: "a")
-        herd.run(for: .seconds(5))
-        let written = herd.acknowledgedWrites
-        herd.run(for: .seconds(1))
-        #expect(herd.acknowledgedWrites > written, "\(herd.traceTail)")
-        #expect(mode == .off || herd.document?.durability.counts("c") == true)
-        herd.boot("b")
-        expect(herd, "c", streamsFrom: "b")
-        #expect(herd.clones == 2)
+        let cluster = cascading(mode)
+        #expect(cluster.document?.durability.isQuorum == (mode != .off))
+        cluster.crash("b")
+        expect(cluster, "c", streamsFrom: "a")
+        cluster.run(for: .seconds(5))
+        let written = cluster.acknowledgedWrites
+        cluster.run(for: .seconds(1))
+        #expect(cluster.acknowledgedWrites > written, "\(cluster.traceTail)")
+        #expect(mode == .off || cluster.document?.durability.counts("c") == true)
+        cluster.boot("b")
+        expect(cluster, "c", streamsFrom: "b")
+        #expect(cluster.clones == 2)
     }
 
     @Test func aFailoverLosesNothing() {
-        let herd = cascading(.quorum)
-        herd.crash("a")
-        #expect(herd.run(within: .seconds(20)) { $0.primary == "b" } != nil, "\(herd.traceTail)")
-        herd.boot("a")
-        expect(herd, "c", streamsFrom: "b")
-        #expect(herd.lostWrites == 0 && herd.document?.durability.target.members.contains("c") == true)
+        let cluster = cascading(.quorum)
+        cluster.crash("a")
+        #expect(cluster.run(within: .seconds(20)) { $0.primary == "b" } != nil, "\(cluster.traceTail)")
+        cluster.boot("a")
+        expect(cluster, "c", streamsFrom: "b")
+        #expect(cluster.lostWrites == 0 && cluster.document?.durability.target.members.contains("c") == true)
     }
 
     @Test(arguments: [Durability.Mode.off, .quorum])
     func theStandbyCanBeTheTargetOfASwitchover(_ mode: Durability.Mode) {
-        let herd = cascading(mode)
-        herd.switchover(to: "c", at: "a")
-        #expect(herd.run(within: .seconds(20)) { $0.primary == "c" } != nil, "\(herd.traceTail)")
-        expect(herd, "a", streamsFrom: "c")
-        #expect(herd.lostWrites == 0 && herd.rewinds == 0)
+        let cluster = cascading(mode)
+        cluster.switchover(to: "c", at: "a")
+        #expect(cluster.run(within: .seconds(20)) { $0.primary == "c" } != nil, "\(cluster.traceTail)")
+        expect(cluster, "a", streamsFrom: "c")
+        #expect(cluster.lostWrites == 0 && cluster.rewinds == 0)
     }
 
     @Test func aSourceThatCannotBeReachedIsGivenUp() {
-        let herd = cascading(.quorum)
-        herd.world.network.cut(herd.machine("c").index, herd.machine("b").index, .replication)
-        expect(herd, "c", streamsFrom: "a")
-        herd.run(for: .seconds(40))
-        #expect(herd.source(of: "c") == "a")
+        let cluster = cascading(.quorum)
+        cluster.world.network.cut(cluster.machine("c").index, cluster.machine("b").index, .replication)
+        expect(cluster, "c", streamsFrom: "a")
+        cluster.run(for: .seconds(40))
+        #expect(cluster.source(of: "c") == "a")
     }
 
     @Test func twoThatNameEachOtherStreamFromThePrimary() throws {
-        let herd = Herd(3, lease: .seconds(2)) {
+        let cluster = Cluster(3, lease: .seconds(2)) {
             $0.tags = ["b": ["replicatefrom=c", "nofailover"], "c": ["replicatefrom=b", "nofailover"]]
         }
-        herd.run(for: .seconds(40))
-        #expect(herd.source(of: "b") == "a" && herd.source(of: "c") == "a", "\(herd.traceTail)")
+        cluster.run(for: .seconds(40))
+        #expect(cluster.source(of: "b") == "a" && cluster.source(of: "c") == "a", "\(cluster.traceTail)")
     }
 }

@@ -7,12 +7,13 @@ import Testing
 
 @testable import Simulator
 
-/// What the nemesis did to a real herd, done again in the simulator (docs/internals/nemesis.md: A finding).
+/// What the nemesis did to a real cluster, done again in the simulator (docs/internals/nemesis.md: A
+/// finding).
 @Suite struct HistoryTests {
     private static let files = SourceTree.files(below: "Tests/SimulatorTests/Histories")
 
-    @Test(arguments: files, 1...3 as ClosedRange<UInt64>)
-    func aHerdComesThrough(_ file: String, seed: UInt64) throws {
+    @Test(.tags(.longSweep), arguments: files, 1...3 as ClosedRange<UInt64>)
+    func aClusterComesThrough(_ file: String, seed: UInt64) throws {
         let marks = try SourceTree.read(SourceTree.root + "/" + file).split(separator: "\n").map { line in
             try JSONDecoder().decode(Mark.self, from: Data(line.utf8))
         }
@@ -20,16 +21,16 @@ import Testing
         var replay = Replay(nodes: first.nodes.count, seed: seed)
         for (mark, next) in zip(marks, marks.dropFirst()) {
             try replay.take(mark)
-            if next.mark != Mark.whole { replay.herd.run(for: .microseconds(next.at - mark.at)) }
+            if next.mark != Mark.whole { replay.cluster.run(for: .microseconds(next.at - mark.at)) }
         }
         if let last = marks.last { try replay.take(last) }
         replay.mend()
-        expectWhole(replay.herd, within: Replay.limit)
-        #expect(replay.herd.lostWrites == 0)
+        expectWhole(replay.cluster, within: Replay.limit)
+        #expect(replay.cluster.lostWrites == 0)
     }
 
-    @Test func eachStrikeCanBeReplayed() {
-        #expect(Set(Replay.strikes.keys) == Set(Nemesis.strikeNames))
+    @Test func eachFaultCanBeReplayed() {
+        #expect(Set(Replay.faults.keys) == Set(Nemesis.faultNames))
         #expect(!Self.files.isEmpty)
     }
 }
@@ -37,98 +38,101 @@ import Testing
 private struct Replay {
     static let limit = Duration.seconds(120)
 
-    let herd: Herd
+    let cluster: Cluster
     /// Who plays which real node: its primary is the primary here too whenever all are whole.
     private var cast: [String: MemberID] = [:]
 
     init(nodes: Int, seed: UInt64) {
-        herd = Herd(nodes, lease: .seconds(2), seed: seed) { $0.synchronousMode = .quorum }
+        cluster = Cluster(nodes, lease: .seconds(2), seed: seed) { $0.synchronousMode = .quorum }
     }
 
     mutating func take(_ mark: Mark) throws {
         if mark.mark == Mark.mend { return mend() }
         if mark.mark == Mark.whole {
-            expectWhole(herd, within: Self.limit)
-            let members = herd.everybody.filter { $0 == herd.primary } + herd.everybody(but: herd.primary)
+            expectWhole(cluster, within: Self.limit)
+            let members =
+                cluster.everybody.filter { $0 == cluster.primary } + cluster.everybody(but: cluster.primary)
             cast = Dictionary(uniqueKeysWithValues: zip(mark.nodes, members))
             return
         }
-        let strike = try #require(Self.strikes[mark.mark], "there is no strike \(mark.mark)")
+        let fault = try #require(Self.faults[mark.mark], "there is no strike \(mark.mark)")
         // Where nobody was drawn it is the primary's turn, or everybody's.
         let drawn = try mark.nodes.map { try #require(cast[$0]) }
-        strike(herd, drawn.first ?? herd.primary ?? "a", drawn)
+        fault(cluster, drawn.first ?? cluster.primary ?? "a", drawn)
     }
 
     func mend() {
-        herd.heal()
-        herd.weather()
-        for machine in herd.world.machines {
-            if herd.document?.wasRemoved(machine.agent.sender) == true { machine.loseState() }
+        cluster.heal()
+        cluster.weather()
+        for machine in cluster.world.machines {
+            if cluster.document?.wasRemoved(machine.agent.sender) == true { machine.loseState() }
             machine.mend()
         }
-        for _ in 0..<60 where herd.document?.pause != nil {
-            for member in herd.everybody { herd.ask(.resume, of: member) }
-            herd.run(for: .seconds(2))
+        for _ in 0..<60 where cluster.document?.pause != nil {
+            for member in cluster.everybody { cluster.ask(.resume, of: member) }
+            cluster.run(for: .seconds(2))
         }
     }
 
-    typealias Strike = @Sendable (Herd, _ victim: MemberID, _ drawn: [MemberID]) -> Void
+    typealias Fault = @Sendable (Cluster, _ victim: MemberID, _ drawn: [MemberID]) -> Void
 
     /// Loss and delay strike all cables here, a proxy is no process of its own, and Postgres has no catalogs.
-    static let strikes: [String: Strike] = [
-        "isolate": { herd, victim, _ in herd.isolate(victim) },
-        "deaf": { herd, victim, _ in herd.cutTo(victim) },
-        "mute": { herd, victim, _ in herd.cutFrom(victim) },
-        "lossy": { herd, _, _ in herd.weather(loss: 0.2) },
-        "slow-cable": { herd, _, _ in herd.weather(slower: .milliseconds(100)) },
-        "cut-replication": { herd, victim, _ in herd.part([victim], herd.everybody, .replication) },
-        "link": { herd, victim, drawn in herd.part([victim], drawn.prefix(2)) },
-        "halves": { herd, _, drawn in herd.part(drawn.prefix(2), drawn.dropFirst(2)) },
-        "ring": { herd, _, drawn in
-            for place in drawn.indices { herd.part([drawn[place]], drawn.dropFirst(place + 2).prefix(2)) }
+    static let faults: [String: Fault] = [
+        "isolate": { cluster, victim, _ in cluster.isolate(victim) },
+        "deaf": { cluster, victim, _ in cluster.cutTo(victim) },
+        "mute": { cluster, victim, _ in cluster.cutFrom(victim) },
+        "lossy": { cluster, _, _ in cluster.weather(loss: 0.2) },
+        "slow-cable": { cluster, _, _ in cluster.weather(slower: .milliseconds(100)) },
+        "cut-replication": { cluster, victim, _ in cluster.part([victim], cluster.everybody, .replication) },
+        "link": { cluster, victim, drawn in cluster.part([victim], drawn.prefix(2)) },
+        "halves": { cluster, _, drawn in cluster.part(drawn.prefix(2), drawn.dropFirst(2)) },
+        "ring": { cluster, _, drawn in
+            for place in drawn.indices { cluster.part([drawn[place]], drawn.dropFirst(place + 2).prefix(2)) }
         },
-        "kill-matriarchd": { herd, victim, _ in herd.killAgent(victim) },
-        "kill-matriarch-guard": { herd, victim, _ in herd.killGuard(victim) },
+        "kill-matriarchd": { cluster, victim, _ in cluster.killAgent(victim) },
+        "kill-matriarch-guard": { cluster, victim, _ in cluster.killGuard(victim) },
         "kill-matriarch-proxy": { _, _, _ in },
-        "kill-postgres": { herd, victim, _ in herd.killPostmaster(victim) },
-        "kill-matriarchd-matriarch-guard": { herd, victim, _ in
-            herd.killAgent(victim)
-            herd.machine(victim).guardian.die()
+        "kill-postgres": { cluster, victim, _ in cluster.killPostmaster(victim) },
+        "kill-matriarchd-matriarch-guard": { cluster, victim, _ in
+            cluster.killAgent(victim)
+            cluster.machine(victim).guardian.die()
         },
-        "stop-matriarchd": { herd, victim, _ in herd.pauseAgent(victim) },
-        "stop-matriarch-guard": { herd, victim, _ in herd.machine(victim).guardian.process.pause() },
+        "stop-matriarchd": { cluster, victim, _ in cluster.pauseAgent(victim) },
+        "stop-matriarch-guard": { cluster, victim, _ in cluster.machine(victim).guardian.process.pause() },
         "stop-matriarch-proxy": { _, _, _ in },
-        "stop-postgres": { herd, victim, _ in herd.hangPostmaster(victim) },
-        "power": { herd, victim, _ in herd.crash(victim) },
-        "power-of-all": { herd, _, _ in herd.everybody.forEach(herd.crash) },
-        "lose-machine": { herd, victim, _ in
-            herd.replace(victim)
-            herd.crash(victim)
+        "stop-postgres": { cluster, victim, _ in cluster.hangPostmaster(victim) },
+        "power": { cluster, victim, _ in cluster.crash(victim) },
+        "power-of-all": { cluster, _, _ in cluster.everybody.forEach(cluster.crash) },
+        "lose-machine": { cluster, victim, _ in
+            cluster.replace(victim)
+            cluster.crash(victim)
         },
-        "stop-machine": { herd, victim, _ in herd.machine(victim).pause(clockToo: false) },
-        "full-disk": { herd, victim, _ in herd.fillDisk(victim) },
-        "hung-disk": { herd, victim, _ in herd.hangStorage(victim) },
-        "read-only-state": { herd, victim, _ in
-            herd.machine(victim).doesDiskRefuse = true
-            herd.machine(victim).diskStalledUntil = herd.now + limit
+        "stop-machine": { cluster, victim, _ in cluster.machine(victim).pause(clockToo: false) },
+        "full-disk": { cluster, victim, _ in cluster.fillDisk(victim) },
+        "hung-disk": { cluster, victim, _ in cluster.hangStorage(victim) },
+        "read-only-state": { cluster, victim, _ in
+            cluster.machine(victim).doesDiskRefuse = true
+            cluster.machine(victim).diskStalledUntil = cluster.now + limit
         },
-        "switchover": { herd, victim, _ in herd.switchover(to: nil, at: victim) },
-        "signal": { herd, victim, _ in herd.ask(.signalSwitchover, of: victim) },
-        "upgrade": { herd, _, _ in herd.everybody.forEach(herd.restartAgent) },
-        "restart-agents": { herd, _, drawn in drawn.forEach(herd.restartAgent) },
-        "restart-postgres": { herd, victim, _ in herd.ask(.restartPostgres(victim), of: victim) },
+        "switchover": { cluster, victim, _ in cluster.switchover(to: nil, at: victim) },
+        "signal": { cluster, victim, _ in cluster.ask(.signalSwitchover, of: victim) },
+        "upgrade": { cluster, _, _ in cluster.everybody.forEach(cluster.restartAgent) },
+        "restart-agents": { cluster, _, drawn in drawn.forEach(cluster.restartAgent) },
+        "restart-postgres": { cluster, victim, _ in cluster.ask(.restartPostgres(victim), of: victim) },
         "archive-outage": { _, _, _ in },
-        "archive-outage-and-loss": { herd, victim, _ in
-            herd.replace(victim)
-            herd.crash(victim)
+        "archive-outage-and-loss": { cluster, victim, _ in
+            cluster.replace(victim)
+            cluster.crash(victim)
         },
         "inside-postgres": { _, _, _ in },
-        "pause": { herd, victim, _ in herd.ask(.pause(milliseconds: nil, until: nil), of: victim) },
-        "remove-member": { herd, victim, _ in herd.ask(.removeMember(victim), of: herd.primary ?? victim) },
+        "pause": { cluster, victim, _ in cluster.ask(.pause(milliseconds: nil, until: nil), of: victim) },
+        "remove-member": { cluster, victim, _ in
+            cluster.ask(.removeMember(victim), of: cluster.primary ?? victim)
+        },
     ]
 }
 
-extension Herd {
+extension Cluster {
     fileprivate var everybody: [MemberID] { world.machines.map(\.id) }
 
     fileprivate func everybody(but member: MemberID?) -> [MemberID] { everybody.filter { $0 != member } }

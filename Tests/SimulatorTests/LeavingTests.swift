@@ -8,53 +8,54 @@ import Testing
 @Suite struct LeavingTests {
     private static let all: [MemberID] = ["a", "b", "c"]
 
-    private func whole() -> Herd {
-        let herd = Herd(3, lease: .seconds(2)) { $0.synchronousMode = .quorum }
-        expectWhole(herd, within: .seconds(30))
-        herd.run(for: .seconds(1))
-        return herd
+    private func whole() -> Cluster {
+        let cluster = Cluster(3, lease: .seconds(2)) { $0.synchronousMode = .quorum }
+        expectWhole(cluster, within: .seconds(30))
+        cluster.run(for: .seconds(1))
+        return cluster
     }
 
-    private func hasLeft(_ herd: Herd, _ member: MemberID) -> Bool {
-        let machine = herd.machine(member)
+    private func hasLeft(_ cluster: Cluster, _ member: MemberID) -> Bool {
+        let machine = cluster.machine(member)
         return !machine.agent.process.isRunning && !machine.postgres.isAlive
             && machine.agent.durable.hard.committed?.document.isReleased == true
     }
 
-    private func answer(to command: Command, at member: MemberID, _ herd: Herd) -> CommandAnswer? {
+    private func answer(to command: Command, at member: MemberID, _ cluster: Cluster) -> CommandAnswer? {
         var answer: CommandAnswer?
-        herd.world.ask(command, of: herd.machine(member)) { answer = $0 }
-        herd.run(within: .seconds(6)) { _ in answer != nil }
+        cluster.world.ask(command, of: cluster.machine(member)) { answer = $0 }
+        cluster.run(within: .seconds(6)) { _ in answer != nil }
         return answer
     }
 
     @Test func allAgentsEndAndOnlyThePrimaryIsNoStandby() throws {
-        let herd = whole()
-        let primary = try #require(herd.primary)
+        let cluster = whole()
+        let primary = try #require(cluster.primary)
         let standby = try #require(Self.all.first { $0 != primary })
-        #expect(answer(to: .release(dryRun: true), at: standby, herd)?.target == primary)
-        herd.run(for: .seconds(2))
-        #expect(herd.isWhole)
-        herd.ask(.release(dryRun: false), of: standby)
-        let left = herd.run(within: .seconds(10)) { herd in Self.all.allSatisfy { hasLeft(herd, $0) } }
-        #expect(left != nil, "\(herd.traceTail)")
+        #expect(answer(to: .release(dryRun: true), at: standby, cluster)?.target == primary)
+        cluster.run(for: .seconds(2))
+        #expect(cluster.isWhole)
+        cluster.ask(.release(dryRun: false), of: standby)
+        let left = cluster.run(within: .seconds(10)) { cluster in Self.all.allSatisfy { hasLeft(cluster, $0) }
+        }
+        #expect(left != nil, "\(cluster.traceTail)")
         #expect(
-            Self.all.filter { herd.machine($0).postgres.directory?.hasStandbySignal != true } == [primary])
-        Self.all.forEach(herd.startAgent)
-        herd.run(for: .seconds(10))
-        #expect(Self.all.allSatisfy { hasLeft(herd, $0) }, "an agent that starts again ends again")
-        #expect(herd.violation == nil && herd.lostWrites == 0, "\(herd.traceTail)")
+            Self.all.filter { cluster.machine($0).postgres.directory?.hasStandbySignal != true } == [primary])
+        Self.all.forEach(cluster.startAgent)
+        cluster.run(for: .seconds(10))
+        #expect(Self.all.allSatisfy { hasLeft(cluster, $0) }, "an agent that starts again ends again")
+        #expect(cluster.violation == nil && cluster.lostWrites == 0, "\(cluster.traceTail)")
     }
 
     @Test func aMemberThatIsAwayMustReturnOrBeRemovedFirst() throws {
-        let herd = whole()
-        let primary = try #require(herd.primary)
+        let cluster = whole()
+        let primary = try #require(cluster.primary)
         let away = try #require(Self.all.first { $0 != primary })
-        herd.crash(away)
-        herd.run(for: .seconds(15))
-        let refusal = answer(to: .release(dryRun: false), at: primary, herd)
+        cluster.crash(away)
+        cluster.run(for: .seconds(15))
+        let refusal = answer(to: .release(dryRun: false), at: primary, cluster)
         #expect(refusal?.verdict == .refused && refusal?.reason?.contains("member remove \(away)") == true)
-        #expect(herd.primary == primary)
+        #expect(cluster.primary == primary)
     }
 
     enum Loss: CaseIterable { case primary, agentOfPrimary, linksOfPrimary, standby, everything }
@@ -62,52 +63,53 @@ import Testing
     @Test(arguments: Loss.allCases)
     func aLossAtAnyMomentLeavesOnePrimary(_ loss: Loss) throws {
         for moment in [1, 2, 3, 5, 8, 40, 250] {
-            let herd = whole()
-            let primary = try #require(herd.primary)
-            herd.ask(.release(dryRun: false), of: primary)
-            herd.run(for: .milliseconds(moment))
+            let cluster = whole()
+            let primary = try #require(cluster.primary)
+            cluster.ask(.release(dryRun: false), of: primary)
+            cluster.run(for: .milliseconds(moment))
             switch loss {
-            case .primary: herd.crash(primary)
-            case .agentOfPrimary: herd.killAgent(primary)
-            case .linksOfPrimary: herd.isolate(primary)
-            case .standby: herd.crash(primary == "c" ? "b" : "c")
-            case .everything: Self.all.forEach(herd.crash)
+            case .primary: cluster.crash(primary)
+            case .agentOfPrimary: cluster.killAgent(primary)
+            case .linksOfPrimary: cluster.isolate(primary)
+            case .standby: cluster.crash(primary == "c" ? "b" : "c")
+            case .everything: Self.all.forEach(cluster.crash)
             }
-            herd.run(for: .seconds(8))
-            herd.heal()
-            Self.all.forEach(herd.boot)
-            if loss == .agentOfPrimary { herd.startAgent(primary) }
-            herd.run(for: .seconds(15))
-            #expect(herd.violation == nil && herd.lostWrites == 0, "at \(moment) ms: \(herd.traceTail)")
-            guard herd.document?.isReleased == true else {
-                expectWhole(herd, within: .seconds(30))
+            cluster.run(for: .seconds(8))
+            cluster.heal()
+            Self.all.forEach(cluster.boot)
+            if loss == .agentOfPrimary { cluster.startAgent(primary) }
+            cluster.run(for: .seconds(15))
+            #expect(
+                cluster.violation == nil && cluster.lostWrites == 0, "at \(moment) ms: \(cluster.traceTail)")
+            guard cluster.document?.isReleased == true else {
+                expectWhole(cluster, within: .seconds(30))
                 continue
             }
             // A member that missed the commit waits without a majority, and is released by hand.
-            #expect(herd.primary == nil && herd.document?.primary?.member == primary, "at \(moment) ms")
+            #expect(cluster.primary == nil && cluster.document?.primary?.member == primary, "at \(moment) ms")
         }
     }
 
     @Test func aScheduledCommandOutlivesAFailoverAndIsTakenOnce() throws {
-        let herd = whole()
-        let old = try #require(herd.primary)
+        let cluster = whole()
+        let old = try #require(cluster.primary)
         let command = ScheduledCommand(.switchover, at: 100, member: old)
         func verdict(_ change: ScheduleChange) -> CommandAnswer.Verdict? {
-            herd.run(for: .seconds(1))
-            return herd.primary.flatMap { answer(to: .schedule(change: change), at: $0, herd)?.verdict }
+            cluster.run(for: .seconds(1))
+            return cluster.primary.flatMap { answer(to: .schedule(change: change), at: $0, cluster)?.verdict }
         }
         #expect(verdict(.add(command: command)) == .accepted)
         #expect(verdict(.add(command: ScheduledCommand(.switchover, at: 50, member: nil))) == .refused)
         #expect(verdict(.add(command: ScheduledCommand(.restart, at: 50, member: "x"))) == .refused)
         #expect(verdict(.add(command: ScheduledCommand(.restart, at: 50, member: "b"))) == .accepted)
         #expect(verdict(.abort(kind: .restart, member: "c")) == .refused)
-        herd.crash(old)
-        herd.run(for: .seconds(15))
-        #expect(herd.document?.scheduled.map(\.at) == [50, 100])
+        cluster.crash(old)
+        cluster.run(for: .seconds(15))
+        #expect(cluster.document?.scheduled.map(\.at) == [50, 100])
         #expect(verdict(.take(command: command)) == .accepted)
         #expect(verdict(.take(command: command)) == .refused)
         #expect(verdict(.abort(kind: .restart, member: nil)) == .accepted)
-        herd.run(for: .seconds(1))
-        #expect(herd.document?.scheduled == [])
+        cluster.run(for: .seconds(1))
+        #expect(cluster.document?.scheduled == [])
     }
 }

@@ -1,4 +1,5 @@
 import Consensus
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -35,7 +36,7 @@ struct MinimiserTests {
         simulation.run(judgedBy: Checkers.all() + [SecondPromotion()])
     }
 
-    @Test func onlyWhatTheViolationNeedsIsLeft() throws {
+    @Test(.tags(.longSweep)) func onlyWhatTheViolationNeedsIsLeft() throws {
         let whole = eventful()
         let first = attempt(whole)
         #expect(first.violation?.checker == "second promotion")

@@ -1,19 +1,20 @@
 import Consensus
 import Simulator
 import Supervision
+import TestSupport
 import Testing
 
-/// What `explain` says of the next loss is what the herd then does.
+/// What `explain` says of the next loss is what the cluster then does.
 @Suite struct OutlookTests {
-    /// Every kind of herd: sizes, modes, witnesses, members that never lead, standbys that are down.
-    private func herd(_ random: inout SeededRandom, seed: UInt64) -> Herd {
+    /// Every kind of cluster: sizes, modes, witnesses, members that never lead, standbys that are down.
+    private func cluster(_ random: inout SeededRandom, seed: UInt64) -> Cluster {
         let members = [1, 2, 3, 3, 3, 4, 5].randomElement(using: &random) ?? 3
         let modes: [Durability.Mode] = [.off, .automatic, .quorum, .quorumStrict]
         let mode = modes.randomElement(using: &random) ?? .automatic
         let hasWitness = members > 2 && random.chance(0.3)
         let isElsewhere = members > 3 && !hasWitness && random.chance(0.3)
         let barred = random.chance(0.3) ? "b" : nil as MemberID?
-        return Herd(members, lease: .seconds(2), seed: seed) { options in
+        return Cluster(members, lease: .seconds(2), seed: seed) { options in
             options.synchronousMode = mode
             options.witness = hasWitness
             options.elsewhere = isElsewhere ? 1 : 0
@@ -22,57 +23,58 @@ import Testing
         }
     }
 
-    @Test(arguments: 1...24 as ClosedRange<UInt64>)
+    @Test(.tags(.longSweep), arguments: 1...24 as ClosedRange<UInt64>)
     func theNextLossEndsAsForetold(_ seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        let herd = herd(&random, seed: seed)
-        expectWhole(herd, within: .seconds(90))
-        herd.run(for: .seconds(5))
-        let members = try #require(herd.document).members.map(\.id)
-        if random.chance(0.4), let down = members.filter({ $0 != herd.primary }).randomElement(using: &random)
+        let cluster = cluster(&random, seed: seed)
+        expectWhole(cluster, within: .seconds(90))
+        cluster.run(for: .seconds(5))
+        let members = try #require(cluster.document).members.map(\.id)
+        if random.chance(0.4),
+            let down = members.filter({ $0 != cluster.primary }).randomElement(using: &random)
         {
-            herd.crash(down)
-            herd.run(for: .seconds(15))
+            cluster.crash(down)
+            cluster.run(for: .seconds(15))
         }
         var lost: [String] = []
         for _ in 0..<2 {
-            guard let primary = herd.primary else { return }
-            let told = try #require(herd.explanation(by: primary))
+            guard let primary = cluster.primary else { return }
+            let told = try #require(cluster.explanation(by: primary))
             #expect(told.writable && told.primary == primary.name)
             let loss = try #require(told.losses.randomElement(using: &random))
             let victim = try #require(loss.lost.randomElement(using: &random))
             lost.append(victim)
-            herd.crash(MemberID(victim))
-            try expect(loss, in: herd, from: primary, "seed \(seed), without \(lost): \(loss.text)")
-            herd.run(for: .seconds(10))
+            cluster.crash(MemberID(victim))
+            try expect(loss, in: cluster, from: primary, "seed \(seed), without \(lost): \(loss.text)")
+            cluster.run(for: .seconds(10))
         }
     }
 
     private func expect(
-        _ loss: Explanation.Loss, in herd: Herd, from old: MemberID, _ story: String
+        _ loss: Explanation.Loss, in cluster: Cluster, from old: MemberID, _ story: String
     ) throws {
-        let lostBefore = herd.lostWrites
+        let lostBefore = cluster.lostWrites
         // The lease, the patience for silent copies and for a last primary that nobody has heard.
-        herd.run(for: .seconds(20))
-        let before = herd.acknowledgedWrites
-        herd.run(for: .seconds(10))
-        let writes = herd.acknowledgedWrites > before
+        cluster.run(for: .seconds(20))
+        let before = cluster.acknowledgedWrites
+        cluster.run(for: .seconds(10))
+        let writes = cluster.acknowledgedWrites > before
         switch loss.outcome {
-        case .writesGoOn: #expect(writes && herd.primary == old, "\(story)\n\(herd.traceTail)")
+        case .writesGoOn: #expect(writes && cluster.primary == old, "\(story)\n\(cluster.traceTail)")
         case .takeover:
-            let successor = try #require(herd.primary, "\(story)\n\(herd.traceTail)")
+            let successor = try #require(cluster.primary, "\(story)\n\(cluster.traceTail)")
             #expect(writes && loss.successors.contains(successor.name), "\(story): it is \(successor)")
-            if loss.text.contains("no acknowledged write") { #expect(herd.lostWrites == lostBefore) }
-        case .writesStop: #expect(!writes, "\(story): \(String(describing: herd.primary)) goes on")
+            if loss.text.contains("no acknowledged write") { #expect(cluster.lostWrites == lostBefore) }
+        case .writesStop: #expect(!writes, "\(story): \(String(describing: cluster.primary)) goes on")
         }
-        #expect(herd.violation == nil, "\(story)")
+        #expect(cluster.violation == nil, "\(story)")
     }
 
     /// Any member tells the same of who takes over.
     @Test func everybodyForetellsTheSame() throws {
-        let herd = wholeHerd(3)
-        let primary = try #require(herd.primary)
-        let told = try ["a", "b", "c"].map { try #require(herd.explanation(by: $0)) }
+        let cluster = wholeCluster(3)
+        let primary = try #require(cluster.primary)
+        let told = try ["a", "b", "c"].map { try #require(cluster.explanation(by: $0)) }
         for one in told {
             #expect(one.writable && one.primary == primary.name)
             let loss = try #require(one.losses.first)
@@ -83,44 +85,44 @@ import Testing
 
     /// What keeps writes out is named, with what to do, by whoever is left.
     @Test func whoIsLeftAloneSaysWhomItMisses() throws {
-        let herd = wholeHerd(3)
-        let primary = try #require(herd.primary)
+        let cluster = wholeCluster(3)
+        let primary = try #require(cluster.primary)
         let others = (["a", "b", "c"] as [MemberID]).filter { $0 != primary }
-        for member in others { herd.crash(member) }
-        herd.run(for: .seconds(30))
-        let told = try #require(herd.explanation(by: primary))
+        for member in others { cluster.crash(member) }
+        cluster.run(for: .seconds(30))
+        let told = try #require(cluster.explanation(by: primary))
         let blockage = try #require(told.blockages.first)
         #expect(!told.writable && told.losses.isEmpty)
         for member in others { #expect(blockage.reason.contains("\(member) (last heard"), "\(blockage)") }
         #expect(blockage.remedy?.contains("bring one of them back") == true)
-        for member in others { herd.boot(member) }
-        expectWhole(herd, within: .seconds(60))
+        for member in others { cluster.boot(member) }
+        expectWhole(cluster, within: .seconds(60))
         // The first write of the new reign is about to be proven.
-        #expect(herd.run(within: .seconds(5)) { $0.explanation(by: primary)?.blockages == [] } != nil)
+        #expect(cluster.run(within: .seconds(5)) { $0.explanation(by: primary)?.blockages == [] } != nil)
     }
 
     @Test func whyAPrimaryOpenedIsTold() throws {
-        let herd = wholeHerd(3)
-        let first = try #require(herd.primary)
-        #expect(herd.lastCause == .founded)
-        herd.killPostmaster(first)
-        expectWhole(herd, within: .seconds(60))
-        #expect(herd.lastCause == .postgresEnded)
+        let cluster = wholeCluster(3)
+        let first = try #require(cluster.primary)
+        #expect(cluster.lastCause == .founded)
+        cluster.killPostmaster(first)
+        expectWhole(cluster, within: .seconds(60))
+        #expect(cluster.lastCause == .postgresEnded)
         let second: MemberID = first == "a" ? "b" : "a"
-        herd.switchover(to: second, at: first)
-        #expect(herd.run(within: .seconds(30)) { $0.primary == second } != nil)
-        expectWhole(herd, within: .seconds(60))
-        #expect(herd.lastCause == .switchover)
-        herd.crash(second)
-        #expect(herd.run(within: .seconds(30)) { $0.primary != nil && $0.lastCause == .leaderLost } != nil)
+        cluster.switchover(to: second, at: first)
+        #expect(cluster.run(within: .seconds(30)) { $0.primary == second } != nil)
+        expectWhole(cluster, within: .seconds(60))
+        #expect(cluster.lastCause == .switchover)
+        cluster.crash(second)
+        #expect(cluster.run(within: .seconds(30)) { $0.primary != nil && $0.lastCause == .leaderLost } != nil)
     }
 
     @Test func whilePausedNobodyTakesOver() throws {
-        let herd = wholeHerd(3)
-        let primary = try #require(herd.primary)
-        herd.ask(.pause(milliseconds: nil, until: nil), of: primary)
-        herd.run(for: .seconds(3))
-        let loss = try #require(herd.explanation(by: primary)?.losses.first)
+        let cluster = wholeCluster(3)
+        let primary = try #require(cluster.primary)
+        cluster.ask(.pause(milliseconds: nil, until: nil), of: primary)
+        cluster.run(for: .seconds(3))
+        let loss = try #require(cluster.explanation(by: primary)?.losses.first)
         #expect(loss.outcome == .writesStop && loss.text.contains("matriarch resume"), "\(loss)")
     }
 }

@@ -9,78 +9,79 @@ import Testing
     private static let lease = Duration.seconds(10)
     private static let all: [MemberID] = ["a", "b", "c"]
 
-    private func herd(_ mode: Durability.Mode = .quorum, seed: UInt64 = 1) -> Herd {
-        let herd = Herd(3, lease: Self.lease, seed: seed) { $0.synchronousMode = mode }
-        expectWhole(herd, within: .seconds(120))
-        herd.run(for: Self.lease * 2)
-        return herd
+    private func cluster(_ mode: Durability.Mode = .quorum, seed: UInt64 = 1) -> Cluster {
+        let cluster = Cluster(3, lease: Self.lease, seed: seed) { $0.synchronousMode = mode }
+        expectWhole(cluster, within: .seconds(120))
+        cluster.run(for: Self.lease * 2)
+        return cluster
     }
 
-    private func reboot(_ members: [MemberID], in herd: Herd) {
-        for member in members { herd.crash(member) }
-        for member in members { herd.boot(member) }
+    private func reboot(_ members: [MemberID], in cluster: Cluster) {
+        for member in members { cluster.crash(member) }
+        for member in members { cluster.boot(member) }
     }
 
     /// Whether writes come back before a boot wait can be over. The cluster must then become whole.
-    private func isSpared(_ herd: Herd) -> Bool {
-        let early = herd.run(within: Self.lease * 0.9) { $0.primary != nil }
-        for member in Self.all { herd.boot(member) }
-        expectWhole(herd, within: .seconds(120))
-        #expect(herd.violation == nil && herd.lostWrites == 0)
+    private func isSpared(_ cluster: Cluster) -> Bool {
+        let early = cluster.run(within: Self.lease * 0.9) { $0.primary != nil }
+        for member in Self.all { cluster.boot(member) }
+        expectWhole(cluster, within: .seconds(120))
+        #expect(cluster.violation == nil && cluster.lostWrites == 0)
         return early != nil
     }
 
     @Test(arguments: UInt64(1)...3) func noBootWaitWhenAllAnswer(seed: UInt64) {
-        let herd = herd(seed: seed)
-        reboot(Self.all, in: herd)
-        #expect(isSpared(herd), "\(herd.traceTail)")
+        let cluster = cluster(seed: seed)
+        reboot(Self.all, in: cluster)
+        #expect(isSpared(cluster), "\(cluster.traceTail)")
     }
 
     @Test func aVoterThatStaysAwayMayHoldALease() throws {
-        let herd = herd()
-        let old = try #require(herd.primary)
-        herd.crash(old)
-        reboot(Self.all.filter { $0 != old }, in: herd)
-        #expect(!isSpared(herd))
+        let cluster = cluster()
+        let old = try #require(cluster.primary)
+        cluster.crash(old)
+        reboot(Self.all.filter { $0 != old }, in: cluster)
+        #expect(!isSpared(cluster))
     }
 
     @Test func aPrimaryThatIsCutOffKeepsItsLeaseThroughTheOthersBoot() throws {
-        let herd = herd()
-        let old = try #require(herd.primary)
-        let term = herd.highestTerm
-        herd.isolate(old)
-        reboot(Self.all.filter { $0 != old }, in: herd)
-        herd.run(for: Self.lease * 0.9)
-        #expect(herd.highestTerm == term)
-        herd.heal()
-        expectWhole(herd, within: .seconds(120))
+        let cluster = cluster()
+        let old = try #require(cluster.primary)
+        let term = cluster.highestTerm
+        cluster.isolate(old)
+        reboot(Self.all.filter { $0 != old }, in: cluster)
+        cluster.run(for: Self.lease * 0.9)
+        #expect(cluster.highestTerm == term)
+        cluster.heal()
+        expectWhole(cluster, within: .seconds(120))
     }
 
     /// The copy says truly that nothing runs on it. The original can commit only where commits wait for no
     /// standby, or where a standby has not booted.
     @Test(arguments: [Durability.Mode.quorum, .off], [1, 2])
     func aCopyOfARunningPrimaryMakesNoSecondWriter(_ mode: Durability.Mode, booting count: Int) throws {
-        let herd = herd(mode)
-        let old = try #require(herd.primary)
-        herd.replaceByCopy(old)
-        try #require(herd.machine(old).original != nil)
-        reboot(Array(Self.all.filter { $0 != old }.prefix(count)), in: herd)
-        #expect(isSpared(herd) == (mode == .quorum && count == 2), "\(herd.traceTail)")
+        let cluster = cluster(mode)
+        let old = try #require(cluster.primary)
+        cluster.replaceByCopy(old)
+        try #require(cluster.machine(old).original != nil)
+        reboot(Array(Self.all.filter { $0 != old }.prefix(count)), in: cluster)
+        #expect(isSpared(cluster) == (mode == .quorum && count == 2), "\(cluster.traceTail)")
     }
 
     @Test func aRestoredMachineIsNoWitness() throws {
-        let herd = herd()
-        let restored = try #require(Self.all.last { $0 != herd.primary })
-        let copy = herd.machine(restored).diskCopy
+        let cluster = cluster()
+        let restored = try #require(Self.all.last { $0 != cluster.primary })
+        let copy = cluster.machine(restored).diskCopy
         for _ in 1...2 {
-            let old = try #require(herd.primary)
-            herd.switchover(to: Self.all.first { $0 != old && $0 != restored }, at: old)
-            try #require(herd.run(within: .seconds(60)) { ($0.primary ?? old) != old && $0.isWhole } != nil)
-            herd.run(for: .seconds(3))
+            let old = try #require(cluster.primary)
+            cluster.switchover(to: Self.all.first { $0 != old && $0 != restored }, at: old)
+            try #require(
+                cluster.run(within: .seconds(60)) { ($0.primary ?? old) != old && $0.isWhole } != nil)
+            cluster.run(for: .seconds(3))
         }
-        herd.crash(restored)
-        herd.putBack(restored, to: copy, .everything)
-        reboot(Self.all, in: herd)
-        #expect(!isSpared(herd))
+        cluster.crash(restored)
+        cluster.putBack(restored, to: copy, .everything)
+        reboot(Self.all, in: cluster)
+        #expect(!isSpared(cluster))
     }
 }

@@ -1,5 +1,6 @@
 import Consensus
 import Supervision
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -10,31 +11,32 @@ import Testing
 
     enum Loss: CaseIterable { case primary, agentOfPrimary, standby, everything }
 
-    private func whole(before precaution: Precaution, members: Int = 3) -> Herd {
-        let herd = Herd(members, lease: .seconds(2)) { options in
+    private func whole(before precaution: Precaution, members: Int = 3) -> Cluster {
+        let cluster = Cluster(members, lease: .seconds(2)) { options in
             (options.synchronousMode, options.beginsWithTLS) = (.quorum, precaution != .tlsOn)
             options.writeInterval = .milliseconds(50)
         }
-        settle(herd)
-        herd.run(for: .seconds(3))
-        return herd
+        settle(cluster)
+        cluster.run(for: .seconds(3))
+        return cluster
     }
 
-    private func settle(_ herd: Herd, sourceLocation: SourceLocation = #_sourceLocation) {
-        herd.run(for: .seconds(1))
-        let took = herd.run(within: .seconds(60)) { $0.isWhole }
-        #expect(took != nil, "\(herd.complaint ?? "") \(herd.traceTail)", sourceLocation: sourceLocation)
-        #expect(herd.lostWrites == 0, sourceLocation: sourceLocation)
-        #expect(herd.violation == nil, "\(herd.traceTail)", sourceLocation: sourceLocation)
+    private func settle(_ cluster: Cluster, sourceLocation: SourceLocation = #_sourceLocation) {
+        cluster.run(for: .seconds(1))
+        let took = cluster.run(within: .seconds(60)) { $0.isWhole }
+        #expect(
+            took != nil, "\(cluster.complaint ?? "") \(cluster.traceTail)", sourceLocation: sourceLocation)
+        #expect(cluster.lostWrites == 0, sourceLocation: sourceLocation)
+        #expect(cluster.violation == nil, "\(cluster.traceTail)", sourceLocation: sourceLocation)
     }
 
-    private func take(_ precaution: Precaution, _ herd: Herd, at member: MemberID) {
-        herd.world.take(precaution, at: herd.machine(member))
+    private func take(_ precaution: Precaution, _ cluster: Cluster, at member: MemberID) {
+        cluster.world.take(precaution, at: cluster.machine(member))
     }
 
-    private func isDone(_ precaution: Precaution, _ herd: Herd) -> Bool {
-        guard let document = herd.document, let security = document.security else { return false }
-        let machines = herd.world.machines
+    private func isDone(_ precaution: Precaution, _ cluster: Cluster) -> Bool {
+        guard let document = cluster.document, let security = document.security else { return false }
+        let machines = cluster.world.machines
         let password = document.credentials.replicationPassword
         return switch precaution {
         case .secret:
@@ -50,116 +52,116 @@ import Testing
 
     @Test(arguments: Precaution.allCases)
     func clientsNoticeNothing(_ precaution: Precaution) throws {
-        let herd = whole(before: precaution)
-        let (primary, term) = (try #require(herd.primary), herd.highestTerm)
-        herd.forgetGaps()
-        take(precaution, herd, at: primary == "a" ? "b" : "a")
-        settle(herd)
-        #expect(isDone(precaution, herd))
-        #expect(herd.primary == primary && herd.highestTerm == term)
-        #expect(herd.longestGap < .milliseconds(200), "\(herd.longestGap)")
+        let cluster = whole(before: precaution)
+        let (primary, term) = (try #require(cluster.primary), cluster.highestTerm)
+        cluster.forgetGaps()
+        take(precaution, cluster, at: primary == "a" ? "b" : "a")
+        settle(cluster)
+        #expect(isDone(precaution, cluster))
+        #expect(cluster.primary == primary && cluster.highestTerm == term)
+        #expect(cluster.longestGap < .milliseconds(200), "\(cluster.longestGap)")
     }
 
     /// The moments cover each document that a change commits, and each configuration in between.
-    @Test(arguments: Precaution.allCases, Loss.allCases)
+    @Test(.tags(.longSweep), arguments: Precaution.allCases, Loss.allCases)
     func aLossAtAnyMomentIsSurvived(_ precaution: Precaution, _ loss: Loss) throws {
         for moment in [2, 8, 40, 250, 500, 850] {
-            let herd = whole(before: precaution)
-            let primary = try #require(herd.primary)
+            let cluster = whole(before: precaution)
+            let primary = try #require(cluster.primary)
             let lost: [MemberID] =
                 switch loss {
                 case .primary, .agentOfPrimary: [primary]
                 case .standby: [primary == "c" ? "b" : "c"]
                 case .everything: ["a", "b", "c"]
                 }
-            let before = herd.document?.security
-            take(precaution, herd, at: primary)
-            herd.run(for: .milliseconds(moment))
-            lost.forEach(loss == .agentOfPrimary ? herd.killAgent : herd.crash)
+            let before = cluster.document?.security
+            take(precaution, cluster, at: primary)
+            cluster.run(for: .milliseconds(moment))
+            lost.forEach(loss == .agentOfPrimary ? cluster.killAgent : cluster.crash)
             if loss != .everything {
-                herd.run(for: .seconds(8))
-                let written = herd.acknowledgedWrites
-                herd.run(for: .seconds(1))
-                #expect(herd.acknowledgedWrites > written, "at \(moment) ms: \(herd.traceTail)")
+                cluster.run(for: .seconds(8))
+                let written = cluster.acknowledgedWrites
+                cluster.run(for: .seconds(1))
+                #expect(cluster.acknowledgedWrites > written, "at \(moment) ms: \(cluster.traceTail)")
             }
-            lost.forEach(loss == .agentOfPrimary ? herd.startAgent : herd.boot)
-            settle(herd)
+            lost.forEach(loss == .agentOfPrimary ? cluster.startAgent : cluster.boot)
+            settle(cluster)
             // A request that only the lost leader knew of is lost whole.
-            #expect(isDone(precaution, herd) || herd.document?.security == before, "at \(moment) ms")
+            #expect(isDone(precaution, cluster) || cluster.document?.security == before, "at \(moment) ms")
         }
     }
 
     @Test(arguments: [Precaution.secret, .replicationPassword])
     func aMemberThatWasAwayCatchesUpWhenItIsNeededForTheMajority(_ precaution: Precaution) throws {
-        let herd = whole(before: precaution)
-        let primary = try #require(herd.primary)
+        let cluster = whole(before: precaution)
+        let primary = try #require(cluster.primary)
         let away: MemberID = primary == "c" ? "b" : "c"
-        herd.crash(away)
-        take(precaution, herd, at: primary)
-        herd.run(for: .seconds(2.5))
-        let security = try #require(herd.document?.security)
+        cluster.crash(away)
+        take(precaution, cluster, at: primary)
+        cluster.run(for: .seconds(2.5))
+        let security = try #require(cluster.document?.security)
         #expect(
             precaution == .secret ? security.behind == [away] : security.formerReplicationPasswords == ["r"])
-        herd.crash(primary)
-        herd.boot(away)
-        #expect(herd.run(within: .seconds(30)) { $0.primary != nil } != nil, "\(herd.traceTail)")
-        herd.boot(primary)
-        settle(herd)
-        #expect(isDone(precaution, herd))
+        cluster.crash(primary)
+        cluster.boot(away)
+        #expect(cluster.run(within: .seconds(30)) { $0.primary != nil } != nil, "\(cluster.traceTail)")
+        cluster.boot(primary)
+        settle(cluster)
+        #expect(isDone(precaution, cluster))
     }
 
     /// The standby with the most WAL may not lead, and has not got the new password.
     @Test func aPullReachesASourceWithTheFormerPassword() throws {
-        let herd = Herd(5, lease: .seconds(2)) { options in
+        let cluster = Cluster(5, lease: .seconds(2)) { options in
             (options.tags["c"], options.writeInterval) = (["nofailover"], .milliseconds(50))
         }
-        settle(herd)
-        let primary = try #require(herd.primary)
-        let source = herd.machine(primary).index
-        for other in herd.world.machines where other.id != "c" {
-            herd.world.network.cut(source, other.index, .replication)
+        settle(cluster)
+        let primary = try #require(cluster.primary)
+        let source = cluster.machine(primary).index
+        for other in cluster.world.machines where other.id != "c" {
+            cluster.world.network.cut(source, other.index, .replication)
         }
-        herd.run(for: .milliseconds(500))
-        herd.world.network.cut(source, herd.machine("c").index, .replication)
-        herd.run(for: .milliseconds(10))
-        let fullest = herd.machine("c").postgres.position.lsn
-        take(.replicationPassword, herd, at: primary)
-        herd.run(for: .milliseconds(100))
-        herd.crash(primary)
-        #expect(herd.run(within: .seconds(30)) { $0.primary != nil } != nil, "\(herd.traceTail)")
-        #expect(herd.document?.credentials.replicationPassword != "r")
-        #expect(try #require(herd.document?.lineages.last?.switchLSN) >= fullest)
-        #expect(herd.violation == nil, "\(herd.traceTail)")
+        cluster.run(for: .milliseconds(500))
+        cluster.world.network.cut(source, cluster.machine("c").index, .replication)
+        cluster.run(for: .milliseconds(10))
+        let fullest = cluster.machine("c").postgres.position.lsn
+        take(.replicationPassword, cluster, at: primary)
+        cluster.run(for: .milliseconds(100))
+        cluster.crash(primary)
+        #expect(cluster.run(within: .seconds(30)) { $0.primary != nil } != nil, "\(cluster.traceTail)")
+        #expect(cluster.document?.credentials.replicationPassword != "r")
+        #expect(try #require(cluster.document?.lineages.last?.switchLSN) >= fullest)
+        #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
     @Test func aSecondRotationWaitsForTheMemberThatMissedTheFirst() throws {
-        let herd = whole(before: .secret, members: 4)
-        let primary = try #require(herd.primary)
-        herd.crash("d")
-        take(.secret, herd, at: primary)
-        herd.run(for: .seconds(5))
-        let first = try #require(herd.document?.security?.secret)
-        take(.secret, herd, at: primary)
-        herd.run(for: .seconds(1))
-        #expect(herd.document?.security?.secret == first)
-        herd.ask(.removeMember("d"), of: primary)
+        let cluster = whole(before: .secret, members: 4)
+        let primary = try #require(cluster.primary)
+        cluster.crash("d")
+        take(.secret, cluster, at: primary)
+        cluster.run(for: .seconds(5))
+        let first = try #require(cluster.document?.security?.secret)
+        take(.secret, cluster, at: primary)
+        cluster.run(for: .seconds(1))
+        #expect(cluster.document?.security?.secret == first)
+        cluster.ask(.removeMember("d"), of: primary)
         #expect(
-            herd.run(within: .seconds(30)) { $0.document?.security?.secret?.former == nil } != nil,
-            "\(herd.traceTail)")
-        herd.boot("d")
-        #expect(!herd.machine("d").sharesSecret(with: herd.machine(primary)))
+            cluster.run(within: .seconds(30)) { $0.document?.security?.secret?.former == nil } != nil,
+            "\(cluster.traceTail)")
+        cluster.boot("d")
+        #expect(!cluster.machine("d").sharesSecret(with: cluster.machine(primary)))
     }
 
     @Test func aJoinerWithTheFormerSecretIsAdmittedOnlyWithTheNewFile() throws {
-        let herd = whole(before: .secret)
-        let primary = try #require(herd.primary)
-        herd.crash(primary == "c" ? "b" : "c")
-        take(.secret, herd, at: primary)
-        herd.run(for: .seconds(5))
-        herd.join("d")
-        herd.run(for: .seconds(10))
-        #expect(herd.document?.member("d") == nil)
-        herd.world.handOutSecret()
-        #expect(herd.run(within: .seconds(30)) { $0.follows("d") } != nil, "\(herd.traceTail)")
+        let cluster = whole(before: .secret)
+        let primary = try #require(cluster.primary)
+        cluster.crash(primary == "c" ? "b" : "c")
+        take(.secret, cluster, at: primary)
+        cluster.run(for: .seconds(5))
+        cluster.join("d")
+        cluster.run(for: .seconds(10))
+        #expect(cluster.document?.member("d") == nil)
+        cluster.world.handOutSecret()
+        #expect(cluster.run(within: .seconds(30)) { $0.follows("d") } != nil, "\(cluster.traceTail)")
     }
 }

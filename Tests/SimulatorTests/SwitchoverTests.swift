@@ -5,90 +5,90 @@ import Testing
 
 @Suite("Switchover")
 struct SwitchoverTests {
-    private func moved(_ herd: Herd, from old: MemberID, to new: MemberID? = nil) -> Duration? {
-        herd.run(within: .seconds(20)) { herd in
-            guard let now = herd.primary, now != old else { return false }
+    private func moved(_ cluster: Cluster, from old: MemberID, to new: MemberID? = nil) -> Duration? {
+        cluster.run(within: .seconds(20)) { cluster in
+            guard let now = cluster.primary, now != old else { return false }
             return new == nil || now == new
         }
     }
 
     @Test(arguments: ["a", "b", "c"] as [MemberID])
     func aCommandAtAnyNodeMovesTheRoleAndLosesNothing(_ asked: MemberID) throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
         let target: MemberID = old == "c" ? "b" : "c"
-        herd.switchover(to: target, at: asked)
-        #expect(moved(herd, from: old, to: target) != nil, "\(herd.traceTail)")
-        expectWhole(herd, within: .seconds(30))
-        #expect(herd.lostWrites == 0)
+        cluster.switchover(to: target, at: asked)
+        #expect(moved(cluster, from: old, to: target) != nil, "\(cluster.traceTail)")
+        expectWhole(cluster, within: .seconds(30))
+        #expect(cluster.lostWrites == 0)
     }
 
     @Test func aSignalOnThePrimaryMovesTheRoleAway() throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
-        herd.ask(.signalSwitchover, of: old)
-        #expect(moved(herd, from: old) != nil, "\(herd.traceTail)")
-        expectWhole(herd, within: .seconds(30))
-        #expect(herd.lostWrites == 0)
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
+        cluster.ask(.signalSwitchover, of: old)
+        #expect(moved(cluster, from: old) != nil, "\(cluster.traceTail)")
+        expectWhole(cluster, within: .seconds(30))
+        #expect(cluster.lostWrites == 0)
     }
 
     @Test func aSignalOnAStandbyMovesTheRoleThere() throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
         let target: MemberID = old == "c" ? "b" : "c"
-        herd.ask(.signalSwitchover, of: target)
-        #expect(moved(herd, from: old, to: target) != nil, "\(herd.traceTail)")
-        expectWhole(herd, within: .seconds(30))
-        #expect(herd.lostWrites == 0)
+        cluster.ask(.signalSwitchover, of: target)
+        #expect(moved(cluster, from: old, to: target) != nil, "\(cluster.traceTail)")
+        expectWhole(cluster, within: .seconds(30))
+        #expect(cluster.lostWrites == 0)
     }
 
     @Test func aStoppedPrimaryHandsOverFirst() throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
-        herd.ask(.stop, of: old)
-        #expect(moved(herd, from: old).map { $0 < .seconds(3) } == true, "\(herd.traceTail)")
-        #expect(herd.run(within: .seconds(20)) { !$0.isPostgresAlive(old) } != nil)
-        herd.startAgent(old)
-        expectWhole(herd, within: .seconds(60))
-        #expect(herd.lostWrites == 0)
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
+        cluster.ask(.stop, of: old)
+        #expect(moved(cluster, from: old).map { $0 < .seconds(3) } == true, "\(cluster.traceTail)")
+        #expect(cluster.run(within: .seconds(20)) { !$0.isPostgresAlive(old) } != nil)
+        cluster.startAgent(old)
+        expectWhole(cluster, within: .seconds(60))
+        #expect(cluster.lostWrites == 0)
     }
 
     // row 50
     @Test func aTargetThatDiesWhenItIsItsTurnIsReplaced() throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
         let target: MemberID = old == "c" ? "b" : "c"
-        herd.switchover(to: target, at: old)
-        #expect(herd.run(within: .seconds(20)) { !$0.isPostgresAlive(old) } != nil)
-        herd.crash(target)
-        #expect(herd.run(within: .seconds(20)) { $0.primary != nil } != nil, "\(herd.traceTail)")
-        herd.boot(target)
-        expectWhole(herd, within: .seconds(90))
-        #expect(herd.lostWrites == 0)
+        cluster.switchover(to: target, at: old)
+        #expect(cluster.run(within: .seconds(20)) { !$0.isPostgresAlive(old) } != nil)
+        cluster.crash(target)
+        #expect(cluster.run(within: .seconds(20)) { $0.primary != nil } != nil, "\(cluster.traceTail)")
+        cluster.boot(target)
+        expectWhole(cluster, within: .seconds(90))
+        #expect(cluster.lostWrites == 0)
     }
 
     // row 52
-    @Test func aPromotionThatFailsBurnsItsTimelineAndTheHerdFindsAnother() throws {
-        let herd = wholeHerd(3)
-        let old = try #require(herd.primary)
-        herd.spoilNextPromotion()
-        herd.crash(old)
-        #expect(herd.run(within: .seconds(60)) { $0.primary != nil } != nil, "\(herd.traceTail)")
-        herd.boot(old)
-        expectWhole(herd, within: .seconds(120))
-        let burnt = herd.document?.lineages.filter { $0.status == .burnt } ?? []
+    @Test func aPromotionThatFailsBurnsItsTimelineAndTheClusterFindsAnother() throws {
+        let cluster = wholeCluster(3)
+        let old = try #require(cluster.primary)
+        cluster.spoilNextPromotion()
+        cluster.crash(old)
+        #expect(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil, "\(cluster.traceTail)")
+        cluster.boot(old)
+        expectWhole(cluster, within: .seconds(120))
+        let burnt = cluster.document?.lineages.filter { $0.status == .burnt } ?? []
         #expect(!burnt.isEmpty)
     }
 
-    @Test func aHerdOfOneGoesOnFromAPromotionThatCrashed() {
-        let herd = wholeHerd(1)
-        herd.spoilNextPromotion()
+    @Test func aClusterOfOneGoesOnFromAPromotionThatCrashed() {
+        let cluster = wholeCluster(1)
+        cluster.spoilNextPromotion()
         for _ in 0..<2 {
-            herd.crash("a")
-            herd.run(for: .seconds(2))
-            herd.boot("a")
-            expectWhole(herd, within: .seconds(120))
+            cluster.crash("a")
+            cluster.run(for: .seconds(2))
+            cluster.boot("a")
+            expectWhole(cluster, within: .seconds(120))
         }
-        #expect(herd.lostWrites == 0)
+        #expect(cluster.lostWrites == 0)
     }
 }

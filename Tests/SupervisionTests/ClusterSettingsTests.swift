@@ -14,7 +14,7 @@ import Testing
     }
 
     /// Of a, b and c: a leads, with a lease of 1 s, and its Postgres has not said anything yet.
-    private func herd(
+    private func cluster(
         answering: [MemberID] = ["b", "c"], _ standby: MemberReport = standby,
         _ change: (inout ClusterDocument) -> Void = { _ in }
     ) -> Stage {
@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test func aLongerLeaseWaitsForWhoHasNotHeardOfIt() {
-        let stage = herd()
+        let stage = cluster()
         open(stage)
         var change = SettingsChange()
         change.leaseMilliseconds = 2000
@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test func whatKeepsPostgresFromOpeningIsTakenBack() {
-        let stage = herd(answering: ["b"]) {
+        let stage = cluster(answering: ["b"]) {
             $0.postgresSettings = [PostgresSetting("shared_buffers", "9TB")]
         }
         var change = SettingsChange()
@@ -86,27 +86,27 @@ import Testing
     @Test func nobodyLosesSettingsWhoseVersionIsNotKnown() {
         var change = SettingsChange()
         change.set = [PostgresSetting("work_mem", "8MB")]
-        #expect(verdict(herd(), change) == .accepted)
-        #expect(verdict(herd(answering: ["b"]), change) == .tryAgain, "c was never heard")
+        #expect(verdict(cluster(), change) == .accepted)
+        #expect(verdict(cluster(answering: ["b"]), change) == .tryAgain, "c was never heard")
         var older = Self.standby
         older.agentVersion = "0"
-        #expect(verdict(herd(older), change) == .refused)
+        #expect(verdict(cluster(older), change) == .refused)
     }
 
     @Test(arguments: [nil, "an old release"] as [String?])
-    func membersThatCouldNotLeadThereMakeNoQuorum(_ objection: String?) throws {
+    func membersThatCouldNotLeadThereMakeNoQuorum(_ refusal: String?) throws {
         var standby = Self.standby
-        standby.unfitForQuorum = objection
-        let stage = herd(standby) { $0.durability.mode = .automatic }
+        standby.unfitForQuorum = refusal
+        let stage = cluster(standby) { $0.durability.mode = .automatic }
         open(stage)
         let node = try #require(stage.node)
-        let copies: [MemberID]? = objection == nil ? ["a", "b", "c"] : nil
+        let copies: [MemberID]? = refusal == nil ? ["a", "b", "c"] : nil
         #expect(node.desiredDurability?.members == copies)
     }
 
     @Test(arguments: [Durability.Mode.off, .automatic, .quorum, .quorumStrict])
     func anOldReleaseIsNotPromotedWhereCommitsMustWait(_ mode: Durability.Mode) throws {
-        let stage = herd {
+        let stage = cluster {
             $0.durability.mode = mode
             $0.durability.current = Durability.SyncSet(["a", "b", "c"])
         }

@@ -2,7 +2,7 @@ import Consensus
 
 @testable import Supervision
 
-/// How effects look in scripts: one line each; nil for what only keeps the herd together.
+/// How effects look in scripts: one line each; nil for what only keeps the cluster together.
 enum EffectText {
     static func line(_ effect: NodeEffect, now: Instant) -> String? {
         switch effect {
@@ -97,7 +97,7 @@ enum EffectText {
         case .rewind(let plan):
             "rewind to \(plan.source.member) as \(plan.source.applicationName), \(plan.divergence);"
                 + " siblings \(names(plan.siblings.map(\.member)))"
-        case .tendSlots(let care): text(care)
+        case .maintainSlots(let care): text(care)
         case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
         case .makeRoom(let plan):
             "make room on \(plan.path)" + (plan.checkpoints ? ", checkpoint" : "")

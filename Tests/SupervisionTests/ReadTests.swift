@@ -5,7 +5,7 @@ import Testing
 
 /// Where sessions that only read are sent.
 @Suite struct ReadTests {
-    /// As node `me` of the herd a (the primary), b, c and d; a, b and c are in one region.
+    /// As node `me` of the cluster a (the primary), b, c and d; a, b and c are in one region.
     private func node(
         at me: MemberID, _ change: (inout [MemberID: MemberReport], inout ClusterDocument) -> Void
     ) throws -> Node {

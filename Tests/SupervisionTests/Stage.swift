@@ -73,7 +73,7 @@ final class Stage {
     private var lastRule = ""
     private var said: [String] = []
 
-    /// More events than this at one instant are a herd that does not come to rest.
+    /// More events than this at one instant are a cluster that does not come to rest.
     private static let eventLimit = 300
 
     init(table: [Rule] = Rule.all) {

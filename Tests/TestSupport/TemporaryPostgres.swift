@@ -6,7 +6,7 @@ import Testing
 /// Postgres in a directory that is about to go away.
 public enum TemporaryPostgres {
     /// Longer than an immediate shutdown takes on a loaded machine; one that is frozen never answers.
-    private static let patience = Duration.seconds(2)
+    private static let timeout = Duration.seconds(2)
 
     /// Shuts down immediately what runs in a data directory, and waits for its end, within limits.
     ///
@@ -21,7 +21,7 @@ public enum TemporaryPostgres {
             working == data
         else { return }
         kill(pid, SIGQUIT)
-        let end = ContinuousClock.now + patience
+        let end = ContinuousClock.now + timeout
         while SourceTree.exists(file), ContinuousClock.now < end { rest(.milliseconds(5)) }
     }
 

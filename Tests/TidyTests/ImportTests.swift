@@ -35,10 +35,11 @@ import Testing
         ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]),
         ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]), ("CYAML", ["Importing"]),
     ])
-    func aCLibraryHasItsDoor(library: String, doors: [String]) {
+    func aCLibraryHasItsWrappers(library: String, endpoints: [String]) {
         for file in SourceFile.programs
         where file.code.has(library) && Self.imports(of: file).contains(library) {
-            #expect(doors.contains(file.target), "\(file.path) imports \(library); go through \(doors)")
+            #expect(
+                endpoints.contains(file.target), "\(file.path) imports \(library); go through \(endpoints)")
         }
     }
 

@@ -36,7 +36,7 @@ public final class AutoFailoverCluster: Rival {
 
     private func admitUs(at machine: BareMachine) throws {
         let psql = [machine.postgresBin + "/psql", "-d", "postgres", "-c"]
-        try machine.run(psql + ["alter role postgres password '\(HerdSecrets.operatorPassword)'"])
+        try machine.run(psql + ["alter role postgres password '\(LabSecrets.operatorPassword)'"])
         try machine.run("sh", "-c", "echo 'host all postgres all scram-sha-256' >> data/pg_hba.conf")
         try machine.run(psql + ["select pg_reload_conf()"])
     }
@@ -47,8 +47,8 @@ public final class AutoFailoverCluster: Rival {
             select bool_and(reportedstate = goalstate and goalstate in ('primary', 'secondary')
                 and health = 1) from pgautofailover.node
             """
-        let door = monitor.door.to("pg_auto_failover")
-        monitorSession = try? Session.reusing(monitorSession, at: door, within: .seconds(1))
+        let endpoint = monitor.endpoint.to("pg_auto_failover")
+        monitorSession = try? Session.reusing(monitorSession, at: endpoint, within: .seconds(1))
         let answer = try? monitorSession?.value(question, within: .seconds(1))
         if answer == nil { monitorSession = nil }
         return answer == "t"

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// A machine without Matriarch, for somebody else's programs, with the same cables as a node of a herd.
+/// A machine without Matriarch, for somebody else's programs, with the same cables as a node of a cluster.
 public final class BareMachine: Sendable {
     public let name: String
     /// By which the machines know each other.
@@ -42,9 +42,9 @@ public final class BareMachine: Sendable {
     public var postgresBin: String { machine.postgresBin }
     public var dataDirectory: String { directory + "/data" }
 
-    /// Port 5432, as `postgres` with the password that a herd has.
-    public var door: Door {
-        Door(node: name, address: eyeAddress, port: 5432, password: HerdSecrets.operatorPassword)
+    /// Port 5432, as `postgres` with the password that a cluster has.
+    public var endpoint: Endpoint {
+        Endpoint(node: name, address: eyeAddress, port: 5432, password: LabSecrets.operatorPassword)
     }
 
     /// The end of what its services said.
@@ -139,7 +139,7 @@ public final class BareMachine: Sendable {
         Processes.signal(SIGKILL, postmaster)
     }
 
-    /// Cables first, then every process, as in `HerdNode.losePower`.
+    /// Cables first, then every process, as in `ClusterNode.losePower`.
     public func losePower() throws {
         try network.cut(port, .powerless)
         try Processes.killAll(marks)
@@ -160,20 +160,20 @@ public final class BareMachine: Sendable {
 }
 
 /// Some machines without Matriarch and the switch between them; for root. Unless they are a
-/// herd's, they go when this does.
+/// cluster's, they go when this does.
 public final class BareMachines: Sendable {
     public let all: [BareMachine]
     private let network: Network
-    /// Nil when the machines are a herd's.
+    /// Nil when the machines are a cluster's.
     private let claim: Claim?
 
-    /// The machines of a herd's nodes, in their order. Their files are in `former` in each node's directory,
-    /// and their processes end with the herd.
-    public init(of herd: Herd) throws {
-        guard let network = herd.network else { throw LabError("only namespaces can run another manager") }
-        all = try zip(herd.nodes, network.ports).map { node, port in
+    /// The machines of a cluster's nodes, in their order. Their files are in `former` in each node's
+    /// directory, and their processes end with the cluster.
+    public init(of cluster: Cluster) throws {
+        guard let network = cluster.network else { throw LabError("only namespaces can run another manager") }
+        all = try zip(cluster.nodes, network.ports).map { node, port in
             try BareMachine(
-                name: node.name, directory: node.directory + "/former", port, network, herd.machine)
+                name: node.name, directory: node.directory + "/former", port, network, cluster.machine)
         }
         (self.network, claim) = (network, nil)
     }

@@ -3,7 +3,7 @@ internal import Glibc
 public import Platform
 
 /// What can happen to a node.
-extension HerdNode {
+extension ClusterNode {
     /// The programs of a node, told apart by what they run.
     public enum Part: String, Sendable {
         case agent = "matriarchd"
@@ -75,7 +75,7 @@ extension HerdNode {
     }
 
     /// What `other` sends no longer arrives here; all else does. `heal` ends it.
-    public func cut(from other: HerdNode) throws {
+    public func cut(from other: ClusterNode) throws {
         guard let network = installation.network, let port = place.port, let source = other.place.port else {
             throw noCable
         }
@@ -83,7 +83,7 @@ extension HerdNode {
     }
 
     /// Counts from now on the bytes that come here from `others`, headers and all; `heal` ends it.
-    public func countTraffic(from others: [HerdNode]) throws {
+    public func countTraffic(from others: [ClusterNode]) throws {
         guard let network = installation.network, let port = place.port else { throw noCable }
         try network.count(from: others.compactMap(\.place.port), to: port)
     }

@@ -3,17 +3,17 @@ internal import Glibc
 public import Platform
 
 /// Debian's HAProxy on a free port of loopback: what others put before their Postgres. Ends with its owner,
-/// or with the herd.
+/// or with the cluster.
 public final class HAProxy {
-    public let door: Door
+    public let endpoint: Endpoint
     public let process: Processes.Entry
     private let child: ChildProcess
 
     /// - Parameter listener: lines for its section `listen`: checks and servers.
-    public init(_ listener: String, before herd: Herd) throws {
+    public init(_ listener: String, before cluster: Cluster) throws {
         let port = try HAProxy.freePort()
         let machine = try Machine()
-        let file = "\(herd.directory)/haproxy-\(port).cfg"
+        let file = "\(cluster.directory)/haproxy-\(port).cfg"
         try machine.write(
             """
             global
@@ -33,13 +33,13 @@ public final class HAProxy {
         child = try Registry.whileOpen {
             try ChildProcess.spawn(
                 executable: try Tool.path("haproxy"), arguments: ["-db", "-f", file],
-                environment: Tool.variables([Processes.marker: herd.directory + "/"]),
+                environment: Tool.variables([Processes.marker: cluster.directory + "/"]),
                 workingDirectory: "/", standardOutput: .discard, standardError: .discard)
         }
         guard let entry = ProcessTable.entry(child.pid) else { throw LabError("HAProxy ended at once") }
         process = entry
-        door = Door(
-            node: "haproxy", address: "127.0.0.1", port: Int(port), password: HerdSecrets.operatorPassword)
+        endpoint = Endpoint(
+            node: "haproxy", address: "127.0.0.1", port: Int(port), password: LabSecrets.operatorPassword)
     }
 
     deinit {

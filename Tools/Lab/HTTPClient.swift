@@ -8,7 +8,7 @@ public enum HTTPClient {
         public var body: String
     }
 
-    /// More than the largest report of any herd here.
+    /// More than the largest report of any cluster here.
     private static let mostBytes = 1 << 20
 
     /// - Throws: when there is no answer within the limit.

@@ -30,7 +30,7 @@ public final class Junk: Sendable {
     private let thread = Mutex<Thread?>(nil)
 
     /// At one port of these nodes, from our own addresses; 5501 is for peers.
-    public init(at nodes: [HerdNode], port: UInt16 = 5501) {
+    public init(at nodes: [ClusterNode], port: UInt16 = 5501) {
         targets = nodes.compactMap { SocketAddress(host: $0.eyeAddress, port: port) }
     }
 

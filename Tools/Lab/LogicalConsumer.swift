@@ -14,17 +14,17 @@ public final class LogicalConsumer: Sendable {
     /// Of all that it receives; a test of some minutes brings a hundredth of it.
     private static let mostBytes = 1 << 28
 
-    private let herd: Herd
+    private let cluster: Cluster
     private let slot: String
     private let file: String
     private let isOver = Mutex(false)
     private let threads = Mutex<[Thread]>([])
 
     /// Makes the table; the slot is the caller's to make.
-    public init(_ herd: Herd, slot: String) throws {
-        (self.herd, self.slot) = (herd, slot)
-        file = herd.directory + "/\(slot).changes"
-        let session = try Session(try herd.primary().entrance, within: .seconds(10))
+    public init(_ cluster: Cluster, slot: String) throws {
+        (self.cluster, self.slot) = (cluster, slot)
+        file = cluster.directory + "/\(slot).changes"
+        let session = try Session(try cluster.primary().entrance, within: .seconds(10))
         try session.run("create table \(Self.table) (n bigint primary key)")
     }
 
@@ -52,8 +52,8 @@ public final class LogicalConsumer: Sendable {
             n += 1
             do throws(SessionError) {
                 // Whose machine is gone would take two seconds of each number.
-                let door = herd.nodes[(n / 100 + failures) % herd.nodes.count].entrance
-                let open = try Session.reusing(session, at: door, within: .seconds(2))
+                let endpoint = cluster.nodes[(n / 100 + failures) % cluster.nodes.count].entrance
+                let open = try Session.reusing(session, at: endpoint, within: .seconds(2))
                 session = open
                 try open.run("insert into \(Self.table) values (\(n))", within: .seconds(2))
             } catch {
@@ -65,13 +65,14 @@ public final class LogicalConsumer: Sendable {
     }
 
     private func consume() {
-        let doors = herd.databaseDoors
-        let hosts = doors.map(\.address).joined(separator: ",")
+        let endpoints = cluster.databaseEndpoints
+        let hosts = endpoints.map(\.address).joined(separator: ",")
         let place =
-            "host=\(hosts) port=\(doors[0].port) dbname=\(doors[0].database) user=\(doors[0].user) "
-            + "password=\(doors[0].password) target_session_attrs=primary connect_timeout=2"
+            "host=\(hosts) port=\(endpoints[0].port) dbname=\(endpoints[0].database) "
+            + "user=\(endpoints[0].user) "
+            + "password=\(endpoints[0].password) target_session_attrs=primary connect_timeout=2"
         let words = [
-            herd.nodes[0].postgresBin + "/pg_recvlogical", "-d", place, "-S", slot, "--start", "--no-loop",
+            cluster.nodes[0].postgresBin + "/pg_recvlogical", "-d", place, "-S", slot, "--start", "--no-loop",
             "-s", "1", "-F", "1", "-f", file,
         ]
         while !hasEnded {
@@ -94,7 +95,7 @@ public final class LogicalConsumer: Sendable {
 
     /// The numbers that are in the database, in their order.
     public func present() throws -> [Int] {
-        let session = try Session(try herd.primary().database, within: .seconds(10))
+        let session = try Session(try cluster.primary().database, within: .seconds(10))
         return try session.run("select n from \(Self.table) order by n", within: .seconds(30)).compactMap {
             $0.first?.flatMap { Int($0) }
         }
@@ -103,7 +104,7 @@ public final class LogicalConsumer: Sendable {
     /// Waits until rows that are written from now on have come through.
     public func goesOn(within limit: Duration) throws {
         let now = try present().last ?? 0
-        try herd.until("the consumer gets rows written after \(now)", within: limit) {
+        try cluster.until("the consumer gets rows written after \(now)", within: limit) {
             received.contains { $0 > now }
         }
     }

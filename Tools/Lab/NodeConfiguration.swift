@@ -5,8 +5,8 @@ public struct NodeConfiguration: Sendable {
     public init(settings: [String: String]) { self.settings = settings }
 
     init(
-        _ options: Herd.Options, _ node: HerdNode, in region: String, founders: [String],
-        _ secrets: HerdSecrets
+        _ options: Cluster.Options, _ node: ClusterNode, in region: String, founders: [String],
+        _ secrets: LabSecrets
     ) {
         settings = [
             "cluster_name": options.cluster,

@@ -8,7 +8,7 @@ public final class PatroniCluster: Rival {
         public var synchronousMode = "false"
         public var isStrict = false
         /// Data that Patroni did not create may have another role for replication.
-        public var replication = (role: "replicator", password: HerdSecrets.replicationPassword)
+        public var replication = (role: "replicator", password: LabSecrets.replicationPassword)
 
         /// As Patroni comes.
         public init() {}
@@ -58,7 +58,7 @@ public final class PatroniCluster: Rival {
                 "TTL": "\(settings.ttl)", "LOOP": "\(settings.loopWait)",
                 "RETRY": "\(settings.retryTimeout)",
                 "SYNCHRONOUS": settings.synchronousMode, "STRICT": "\(settings.isStrict)",
-                "PASSWORD": HerdSecrets.operatorPassword,
+                "PASSWORD": LabSecrets.operatorPassword,
                 "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,
             ], to: "patroni.yml")
         try machine.serve(programs + "/patroni", configuration(of: member))
@@ -76,7 +76,7 @@ public final class PatroniCluster: Rival {
     public func untilSynchronous(_ primary: Int) throws {
         let question = "select count(*) from pg_stat_replication where sync_state = 'sync'"
         try until("Patroni has a synchronous standby", within: .seconds(120)) {
-            try Session(doors[primary], within: .seconds(10)).value(question) == "1"
+            try Session(endpoints[primary], within: .seconds(10)).value(question) == "1"
         }
     }
 

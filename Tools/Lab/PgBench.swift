@@ -16,25 +16,25 @@ public enum PgBench {
     ///
     /// - Parameter directory: for its script; anybody must be able to read there.
     public static func commit(
-        _ door: Door, clients: Int, for length: Duration, in directory: String
+        _ endpoint: Endpoint, clients: Int, for length: Duration, in directory: String
     ) throws -> Result {
         let script = directory + "/commit.sql"
         try Machine().write("insert into commits (text) values ('one row');\n", to: script)
-        return try run(door, ["-M", "prepared", "-f", script], clients: clients, for: length)
+        return try run(endpoint, ["-M", "prepared", "-f", script], clients: clients, for: length)
     }
 
     /// Makes the tables that its own transactions need, of a hundred thousand rows each time `scale`.
-    public static func prepare(_ door: Door, scale: Int) throws {
-        let outcome = try attempt(door, ["-i", "-q", "-s", String(scale)], within: .seconds(300))
+    public static func prepare(_ endpoint: Endpoint, scale: Int) throws {
+        let outcome = try attempt(endpoint, ["-i", "-q", "-s", String(scale)], within: .seconds(300))
         if outcome.status != 0 { throw LabError("pgbench -i: \(outcome.error)") }
     }
 
     /// - Parameter options: which transactions, and how.
     public static func run(
-        _ door: Door, _ options: [String], clients: Int, for length: Duration
+        _ endpoint: Endpoint, _ options: [String], clients: Int, for length: Duration
     ) throws -> Result {
         let outcome = try attempt(
-            door,
+            endpoint,
             options + ["-n", "-c", String(clients), "-j", String(min(clients, 2))]
                 + ["-T", String(Int(length.seconds))], within: length + .seconds(60))
         func number(after words: String) -> Double? {
@@ -50,18 +50,18 @@ public enum PgBench {
     }
 
     private static func attempt(
-        _ door: Door, _ options: [String], within limit: Duration
+        _ endpoint: Endpoint, _ options: [String], within limit: Duration
     ) throws -> Tool.Outcome {
         // A machine that has lost its power sends no reset.
         let database = "dbname=postgres keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
-        let place = ["-h", door.address, "-p", String(door.port), "-U", door.user, database]
+        let place = ["-h", endpoint.address, "-p", String(endpoint.port), "-U", endpoint.user, database]
         return try Tool.attempt(
             ["\(try Machine().postgresBin)/pgbench"] + options + place,
-            environment: ["PGPASSWORD": door.password], within: limit)
+            environment: ["PGPASSWORD": endpoint.password], within: limit)
     }
 }
 
-extension Door {
+extension Endpoint {
     /// Has a whole table sent and throws it away.
     public func copyOut(_ table: String, within limit: Duration) throws {
         let words = "\"$0\" -XqAt -h \(address) -p \(port) -U \(user) -c 'copy \(table) to stdout' postgres"

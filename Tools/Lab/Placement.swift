@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// Where the nodes of a herd live.
+/// Where the nodes of a cluster live.
 public enum Placement: Sendable {
     /// Loopback addresses of their own, so that every node has the real ports; for everyone.
     case loopback

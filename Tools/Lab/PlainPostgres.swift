@@ -8,7 +8,7 @@ public final class PlainPostgres: Sendable {
     public static let password = "plain"
 
     public let name: String
-    public let door: Door
+    public let endpoint: Endpoint
     /// By which the other server reaches it; `door` is how we do.
     let peerAddress: String
     public let dataDirectory: String
@@ -29,7 +29,7 @@ public final class PlainPostgres: Sendable {
         self.machine = machine
         self.prefix = prefix
         dataDirectory = "\(directory)/\(name)"
-        door = Door(node: name, address: address, port: 5433, password: PlainPostgres.password)
+        endpoint = Endpoint(node: name, address: address, port: 5433, password: PlainPostgres.password)
     }
 
     /// Makes a new database.
@@ -57,8 +57,10 @@ public final class PlainPostgres: Sendable {
     }
 
     private func connection(to primary: PlainPostgres) -> String {
-        let door = primary.door
-        return "host=\(primary.peerAddress) port=\(door.port) user=\(door.user) password=\(door.password) "
+        let endpoint = primary.endpoint
+        return
+            "host=\(primary.peerAddress) port=\(endpoint.port) "
+            + "user=\(endpoint.user) password=\(endpoint.password) "
             + "application_name=\(name)"
     }
 
@@ -81,8 +83,8 @@ public final class PlainPostgres: Sendable {
         try machine.makeDirectory(dataDirectory + ".sockets")
         let words =
             prefix + machine.asPostgres + [
-                "\(machine.postgresBin)/postgres", "-D", dataDirectory, "-p", String(door.port),
-                "-c", "listen_addresses=\(prefix.isEmpty ? door.address : "*")",
+                "\(machine.postgresBin)/postgres", "-D", dataDirectory, "-p", String(endpoint.port),
+                "-c", "listen_addresses=\(prefix.isEmpty ? endpoint.address : "*")",
                 "-c", "unix_socket_directories=\(dataDirectory).sockets",
             ]
         let log = open(logPath, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
@@ -103,7 +105,7 @@ public final class PlainPostgres: Sendable {
         let deadline = Moment.current + limit
         while true {
             do {
-                _ = try Session(door, within: .seconds(1))
+                _ = try Session(endpoint, within: .seconds(1))
                 return
             } catch {
                 let ended = postmaster.withLock { $0?.exitIfEnded() }
@@ -126,7 +128,7 @@ public final class PlainPostgres: Sendable {
 
     /// Waits until a standby has caught up with this primary.
     public func untilFollowed(within limit: Duration) throws {
-        let session = try Session(door, within: .seconds(5))
+        let session = try Session(endpoint, within: .seconds(5))
         try until("a standby streams from \(name)", within: limit) {
             try session.value("select count(*) from pg_stat_replication where state = 'streaming'") != "0"
         }
@@ -134,7 +136,7 @@ public final class PlainPostgres: Sendable {
 
     /// Ends recovery; returns when writes are possible.
     public func promote() throws {
-        try Session(door, within: .seconds(5)).run("select pg_promote(true, 60)", within: .seconds(60))
+        try Session(endpoint, within: .seconds(5)).run("select pg_promote(true, 60)", within: .seconds(60))
     }
 
     private func run(_ words: [String]) throws {
@@ -149,7 +151,7 @@ public final class PlainPostgres: Sendable {
     }
 }
 
-/// Some Postgres servers without Matriarch, with the same cables as a herd.
+/// Some Postgres servers without Matriarch, with the same cables as a cluster.
 public final class PlainPostgresPair: Sendable {
     public enum Relation: Sendable {
         /// The others are streaming copies of the first.
@@ -219,14 +221,14 @@ public final class PlainPostgresPair: Sendable {
             }
             try server.start()
         }
-        try Writer.prepare(first.door)
-        if relation == .strangers { try Writer.prepare(second.door) }
+        try Writer.prepare(first.endpoint)
+        if relation == .strangers { try Writer.prepare(second.endpoint) }
     }
 
     /// From now on a commit of the first waits for any one of the others.
     public func waitForEitherStandby() throws {
         let names = servers.dropFirst().map(\.name).joined(separator: ", ")
-        let session = try Session(first.door, within: .seconds(5))
+        let session = try Session(first.endpoint, within: .seconds(5))
         try session.run(
             "alter system set synchronous_standby_names = 'ANY 1 (\(names))'", within: .seconds(5))
         try session.run("select pg_reload_conf()", within: .seconds(5))

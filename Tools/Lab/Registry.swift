@@ -56,7 +56,7 @@ public enum Registry {
     }
 
     private static let state = Mutex(State())
-    /// One clears at a time: an interrupt may come while the herd is being destroyed anyway.
+    /// One clears at a time: an interrupt may come while the cluster is being destroyed anyway.
     private static let clearing = Mutex(())
 
     /// A new laboratory that belongs to this process. Leftovers of dead owners are cleared first.
@@ -184,7 +184,7 @@ enum Interrupt {
             return complain("matriarch-lab: no clearing up on Ctrl-C: \(error)")
         }
         for number in signals where !(number == SIGPIPE && isIgnored(number)) { signal(number, handler) }
-        // Herds that live as long as the process, such as one shared by tests.
+        // Clusters that live as long as the process, such as one shared by tests.
         atexit { Registry.clearAll() }
     }
 

@@ -64,7 +64,7 @@ public final class RepmgrCluster: Rival {
 
     private func found(on machine: BareMachine) throws {
         let bin = machine.postgresBin
-        try machine.write(HerdSecrets.operatorPassword, [:], to: "password")
+        try machine.write(LabSecrets.operatorPassword, [:], to: "password")
         try machine.run(
             bin + "/initdb", "-D", "data", "-U", "postgres", "-A", "trust", "--pwfile", "password", "-k")
         try machine.write(

@@ -6,11 +6,11 @@ internal import Platform
 public struct RestoredPostgres {
     public let directory: String
     /// Its unix socket, which is also reached from outside the node's network namespace.
-    public let door: Door
-    private let node: HerdNode
+    public let endpoint: Endpoint
+    private let node: ClusterNode
 
     /// Only chooses the directory and a free port.
-    public init(beside node: HerdNode) throws {
+    public init(beside node: ClusterNode) throws {
         self.node = node
         directory = node.directory + "/restored"
         let port = (UInt16(6543)..<6643).first { port in
@@ -18,14 +18,14 @@ public struct RestoredPostgres {
                 .map { close($0) } != nil
         }
         guard let port else { throw LabError("no port is free for a restored Postgres") }
-        var door = node.database
-        (door.address, door.port) = (directory, Int(port))
-        self.door = door
+        var endpoint = node.database
+        (endpoint.address, endpoint.port) = (directory, Int(port))
+        self.endpoint = endpoint
     }
 
     /// The words of `matriarch restore` that start it.
     public func words(to target: String...) -> [String] {
-        ["restore"] + target + ["--directory", directory, "--port", String(door.port)]
+        ["restore"] + target + ["--directory", directory, "--port", String(endpoint.port)]
     }
 
     /// Stops it if it runs, and removes it.
@@ -38,7 +38,7 @@ public struct RestoredPostgres {
     }
 }
 
-extension HerdNode {
+extension ClusterNode {
     /// Runs `matriarch`, and returns its output.
     ///
     /// - Throws: when it exits with another code than 0.

@@ -9,7 +9,7 @@ public protocol Rival {
 
 extension Rival {
     public var members: [BareMachine] { machines.all }
-    public var doors: [Door] { members.map(\.door) }
+    public var endpoints: [Endpoint] { members.map(\.endpoint) }
 
     /// The end of each member's log.
     public var lastWords: String {
@@ -21,14 +21,16 @@ extension Rival {
     /// - Returns: the primary's place.
     @discardableResult
     public func untilWhole(within limit: Duration = .seconds(180)) throws -> Int {
-        do { return try doors.onlyPrimary(within: limit) } catch { throw LabError("\(error)\n\(lastWords)") }
+        do { return try endpoints.onlyPrimary(within: limit) } catch {
+            throw LabError("\(error)\n\(lastWords)")
+        }
     }
 
     /// Ends the program that decides on one machine, as `systemctl disable --now` does.
     public func stop(_ member: Int) throws { try machines.all[member].stopService(agent) }
 }
 
-extension [Door] {
+extension [Endpoint] {
     /// The primary's place, when it is the only one and the others hear it.
     public func onlyPrimary(within limit: Duration) throws -> Int {
         let question = """
@@ -37,8 +39,8 @@ extension [Door] {
             """
         var primary: Int?
         try until("one leads and the others follow", within: limit) {
-            let answers = map { door in
-                (try? Session(door, within: .seconds(1)).run(question, within: .seconds(1)))?.first ?? []
+            let answers = map { endpoint in
+                (try? Session(endpoint, within: .seconds(1)).run(question, within: .seconds(1)))?.first ?? []
             }
             primary = answers.firstIndex(of: ["f", "f"])
             return primary != nil && answers.count { $0 == ["t", "t"] } == answers.count - 1
@@ -47,9 +49,9 @@ extension [Door] {
     }
 }
 
-extension Herd {
+extension Cluster {
     /// Lets one node bootstrap the cluster alone and the others join it, as adopting data asks.
-    public func bootstrap(from founder: HerdNode) throws {
+    public func bootstrap(from founder: ClusterNode) throws {
         for node in nodes { try node.configure(["bootstrap_expect": node === founder ? "1" : nil]) }
     }
 }

@@ -1,8 +1,8 @@
 internal import Glibc
 internal import Platform
 
-/// SeaweedFS on loopback, with TLS, one bucket and no telemetry: for a herd whose
-/// placement is `.loopback`. Ends with its owner, or with the herd.
+/// SeaweedFS on loopback, with TLS, one bucket and no telemetry: for a cluster whose
+/// placement is `.loopback`. Ends with its owner, or with the cluster.
 public final class S3Server {
     public static let bucket = "backups"
     public static let key = "HERDKEYID4711"
@@ -14,36 +14,36 @@ public final class S3Server {
     public static var isInstalled: Bool { program != nil }
     private static var program: String? { Machine.fetched("seaweedfs/bin/weed") }
 
-    private let herd: Herd
+    private let cluster: Cluster
     private let address = "127.0.0.1"
     /// For TLS. Each part takes one of the next ports, and 10000 above it; all lie below the ephemeral ones.
     public let port = Int.random(in: 1100..<2200) * 10
     private var parts: [(name: String, port: Int)] {
         ["master", "volume", "filer", "s3"].enumerated().map { ($1, port + 1 + $0) }
     }
-    private var directory: String { herd.directory + "/s3" }
+    private var directory: String { cluster.directory + "/s3" }
     private var child: ChildProcess?
 
     public var endpoint: String { "\(address):\(port)" }
     /// The server's certificate, which signs itself.
     public var authorityFile: String { directory + "/s3.crt" }
 
-    public init(beside herd: Herd) throws {
-        self.herd = herd
-        try herd.machine.makeDirectory(directory, mode: 0o755)
+    public init(beside cluster: Cluster) throws {
+        self.cluster = cluster
+        try cluster.machine.makeDirectory(directory, mode: 0o755)
         // pgBackRest before 2.53 reads only the DNS names of a certificate.
         try Tool.run(
-            herd.machine.asPostgres + [
+            cluster.machine.asPostgres + [
                 "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                 "-subj", "/CN=s3", "-addext", "subjectAltName=DNS:\(address),IP:\(address)",
                 "-keyout", directory + "/s3.key", "-out", authorityFile,
             ])
         let pairs = [(Self.key, Self.secret), (Self.spareKey, Self.spareSecret)]
             .map { #"{"accessKey": "\#($0)", "secretKey": "\#($1)"}"# }.joined(separator: ", ")
-        try herd.machine.write(
+        try cluster.machine.write(
             #"{"identities": [{"name": "herd", "credentials": [\#(pairs)], "actions": ["Admin"]}]}"#,
             to: directory + "/keys.json")
-        try herd.machine.write("user = \"\(Self.key):\(Self.secret)\"\n", to: directory + "/curl.conf")
+        try cluster.machine.write("user = \"\(Self.key):\(Self.secret)\"\n", to: directory + "/curl.conf")
         try start()
     }
 
@@ -55,7 +55,7 @@ public final class S3Server {
             throw LabError("SeaweedFS is missing; run: scripts/seaweedfs")
         }
         let words =
-            herd.machine.asPostgres + [
+            cluster.machine.asPostgres + [
                 program, "-logtostderr", "server", "-dir=\(directory)", "-ip=\(address)",
                 "-ip.bind=\(address)",
                 "-master.telemetry=false", "-master.volumeSizeLimitMB=128", "-master.electionTimeout=1s",
@@ -66,10 +66,10 @@ public final class S3Server {
         child = try Registry.whileOpen {
             try ChildProcess.spawn(
                 executable: try Tool.path(words[0]), arguments: Array(words.dropFirst()),
-                environment: Tool.variables([Processes.marker: herd.directory + "/"]),
+                environment: Tool.variables([Processes.marker: cluster.directory + "/"]),
                 workingDirectory: directory, standardOutput: .discard, standardError: .discard)
         }
-        try herd.until("SeaweedFS takes objects", within: .seconds(120)) {
+        try cluster.until("SeaweedFS takes objects", within: .seconds(120)) {
             if let exit = child?.exitIfEnded() { throw LabError("SeaweedFS has ended: \(exit)") }
             pause(.milliseconds(250))
             // The second answer counts: the bucket is there already after a restart.

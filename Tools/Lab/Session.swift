@@ -2,7 +2,7 @@ internal import CPostgres
 internal import Glibc
 
 /// Where a client connects, and as whom.
-public struct Door: Hashable, Sendable {
+public struct Endpoint: Hashable, Sendable {
     /// The node behind it, for reports.
     public var node: String
     public var address: String
@@ -26,10 +26,10 @@ public struct Door: Hashable, Sendable {
     }
 
     /// The same way into another database.
-    public func to(_ database: String) -> Door {
-        var door = self
-        door.database = database
-        return door
+    public func to(_ database: String) -> Endpoint {
+        var endpoint = self
+        endpoint.database = database
+        return endpoint
     }
 }
 
@@ -56,25 +56,26 @@ public enum SessionError: Error, Sendable, CustomStringConvertible {
 /// Used by one thread at a time.
 public final class Session {
     private let connection: OpaquePointer
-    private let door: Door
+    private let endpoint: Endpoint
 
     /// Connects within the limit.
-    public init(_ door: Door, within limit: Duration) throws(SessionError) {
+    public init(_ endpoint: Endpoint, within limit: Duration) throws(SessionError) {
         let settings: [(String, String)] = [
-            (door.address.hasPrefix("/") ? "host" : "hostaddr", door.address), ("port", String(door.port)),
-            ("user", door.user),
-            ("password", door.password), ("dbname", door.database),
-            ("sslmode", door.rootCertificate == nil ? "disable" : "verify-ca"),
-            ("sslrootcert", door.rootCertificate ?? ""),
+            (endpoint.address.hasPrefix("/") ? "host" : "hostaddr", endpoint.address),
+            ("port", String(endpoint.port)),
+            ("user", endpoint.user),
+            ("password", endpoint.password), ("dbname", endpoint.database),
+            ("sslmode", endpoint.rootCertificate == nil ? "disable" : "verify-ca"),
+            ("sslrootcert", endpoint.rootCertificate ?? ""),
             ("gssencmode", "disable"), ("application_name", "matriarch-lab"), ("tcp_user_timeout", "5000"),
             ("keepalives_idle", "5"), ("keepalives_interval", "2"), ("keepalives_count", "3"),
         ]
         guard let connection = Session.begin(settings) else { throw .broken("libpq has no memory") }
         self.connection = connection
-        self.door = door
+        self.endpoint = endpoint
         // libpq prints the server's last words to stderr otherwise; those that matter come back as errors.
         PQsetNoticeProcessor(connection, { _, _ in }, nil)
-        try Session.establish(connection, door, until: .current + limit)
+        try Session.establish(connection, endpoint, until: .current + limit)
     }
 
     deinit { PQfinish(connection) }
@@ -84,10 +85,10 @@ public final class Session {
 
     /// The session that is already open, else a new one.
     static func reusing(
-        _ session: Session?, at door: Door, within limit: Duration
+        _ session: Session?, at endpoint: Endpoint, within limit: Duration
     ) throws(SessionError) -> Session {
         if let session { return session }
-        return try Session(door, within: limit)
+        return try Session(endpoint, within: limit)
     }
 
     /// Runs one statement and returns its rows as text. After `broken` and `timedOut` the session is no use.
@@ -120,7 +121,8 @@ public final class Session {
         let deadline = Moment.current + limit
         while PQisBusy(connection) != 0 {
             if !Session.wait(connection, for: Int16(POLLIN), until: deadline) {
-                throw .timedOut("\(sql) at \(door.node) (\(door.address):\(door.port)) within \(limit)")
+                throw .timedOut(
+                    "\(sql) at \(endpoint.node) (\(endpoint.address):\(endpoint.port)) within \(limit)")
             }
             if PQconsumeInput(connection) != 1 { throw .broken(Session.message(connection)) }
         }
@@ -156,14 +158,14 @@ public final class Session {
     }
 
     private static func establish(
-        _ connection: OpaquePointer, _ door: Door, until deadline: Moment
+        _ connection: OpaquePointer, _ endpoint: Endpoint, until deadline: Moment
     ) throws(SessionError) {
         var polled = PGRES_POLLING_WRITING
         while polled != PGRES_POLLING_OK {
             if PQstatus(connection) == CONNECTION_BAD { throw .broken(message(connection)) }
             let events = polled == PGRES_POLLING_READING ? Int16(POLLIN) : Int16(POLLOUT)
             if !wait(connection, for: events, until: deadline) {
-                throw .timedOut("connecting to \(door.node) (\(door.address):\(door.port))")
+                throw .timedOut("connecting to \(endpoint.node) (\(endpoint.address):\(endpoint.port))")
             }
             polled = PQconnectPoll(connection)
             if polled == PGRES_POLLING_FAILED { throw .broken(message(connection)) }

@@ -46,7 +46,7 @@ public final class SingleWriterWatch: Sendable {
         var stopped = false
     }
 
-    private let doors: [Door]
+    private let endpoints: [Endpoint]
     private let isLocal: Bool
     private let state = Mutex(State())
     private let threads = Mutex<[Thread]>([])
@@ -55,8 +55,8 @@ public final class SingleWriterWatch: Sendable {
     ///   - doors: every node's own Postgres port, not the relay's.
     ///   - isLocal: does not wait for copies, which a fenced primary would never get: so even one that could
     ///     write only for itself is seen.
-    public init(at doors: [Door], isLocal: Bool = false) {
-        self.doors = doors
+    public init(at endpoints: [Endpoint], isLocal: Bool = false) {
+        self.endpoints = endpoints
         self.isLocal = isLocal
     }
 
@@ -68,8 +68,8 @@ public final class SingleWriterWatch: Sendable {
     }
 
     public func start() throws {
-        for door in doors {
-            let thread = try Thread.start(name: "watch-\(door.node)") { [self] in probe(door) }
+        for endpoint in endpoints {
+            let thread = try Thread.start(name: "watch-\(endpoint.node)") { [self] in probe(endpoint) }
             threads.withLock { $0.append(thread) }
         }
     }
@@ -134,9 +134,9 @@ public final class SingleWriterWatch: Sendable {
         }
     }
 
-    private func probe(_ door: Door) {
+    private func probe(_ endpoint: Endpoint) {
         let sql =
-            "insert into \(SingleWriterWatch.table) values ('\(door.node)')"
+            "insert into \(SingleWriterWatch.table) values ('\(endpoint.node)')"
             + " returning substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
             // A major upgrade begins at timeline 1 again.
             + " || ' of ' || (select system_identifier from pg_control_system())"
@@ -145,11 +145,11 @@ public final class SingleWriterWatch: Sendable {
             let began = Moment.current
             do throws(SessionError) {
                 let isNew = session == nil
-                let open = try Session.reusing(session, at: door, within: SingleWriterWatch.connectLimit)
+                let open = try Session.reusing(session, at: endpoint, within: SingleWriterWatch.connectLimit)
                 session = open
                 if isNew, isLocal { try open.run("set synchronous_commit = local") }
                 let timeline = try open.value(sql, within: SingleWriterWatch.statementLimit) ?? ""
-                record(Write(node: door.node, timeline: timeline, sent: began, at: .current))
+                record(Write(node: endpoint.node, timeline: timeline, sent: began, at: .current))
             } catch .refused {
                 // A standby, as it should be; the connection stays good.
             } catch {

@@ -58,7 +58,7 @@ public struct SmallDisk: Sendable {
     }
 }
 
-extension HerdNode {
+extension ClusterNode {
     /// Removes the agent's record of its disks, as an operator does who has given one up.
     public func forgetDisks() throws {
         for name in try Files.list(directory) where name.hasSuffix(".disks") {

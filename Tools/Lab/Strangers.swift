@@ -1,7 +1,7 @@
 internal import FoundationEssentials
 
 /// Nodes that should not be let in.
-extension HerdNode {
+extension ClusterNode {
     /// Fills the data directory with a database that nobody knows.
     ///
     /// - Returns: its system identifier.
@@ -50,12 +50,12 @@ extension HerdNode {
     public func useAnotherSecret() throws {
         let path = directory + "/another.secret"
         if !FileManager.default.fileExists(atPath: path) {
-            try HerdSecrets.create(path, installation.programs, installation.machine)
+            try LabSecrets.create(path, installation.programs, installation.machine)
         }
         try configure(["cluster_secret_file": path])
     }
 
-    public func useSecret(of other: HerdNode) throws {
+    public func useSecret(of other: ClusterNode) throws {
         try configure(["cluster_secret_file": try other.setting("cluster_secret_file")])
     }
 

@@ -8,7 +8,7 @@ internal import Synchronization
 public final class Writer: Sendable {
     public struct Acknowledged: Sendable {
         public var id: Int64
-        public var door: String
+        public var endpoint: String
         public var sent: Moment
         public var at: Moment
     }
@@ -33,14 +33,14 @@ public final class Writer: Sendable {
     private struct State {
         var acknowledged: [Acknowledged] = []
         var errors: [String: Int] = [:]
-        var failuresByDoor: [String: Int] = [:]
+        var failuresByEndpoint: [String: Int] = [:]
         var stopped = false
     }
 
-    /// Shared by all writers of this process: a herd outlives a writer, and its table the rows.
+    /// Shared by all writers of this process: a cluster outlives a writer, and its table the rows.
     private static let lastID = Atomic<Int64>(0)
 
-    private let doors: [Door]
+    private let endpoints: [Endpoint]
     private let beat: Duration
     private let staysAtStandbys: Bool
     private let state = Mutex(State())
@@ -48,15 +48,17 @@ public final class Writer: Sendable {
 
     /// - Parameter staysAtStandbys: for doors that are the members' own. A hundred logins a second at each
     ///   standby would take the processor from what is measured.
-    public init(through doors: [Door], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false) {
-        self.doors = doors
+    public init(
+        through endpoints: [Endpoint], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false
+    ) {
+        self.endpoints = endpoints
         self.staysAtStandbys = staysAtStandbys
         self.beat = beat
     }
 
     /// Makes the table through one door; run once per database.
-    public static func prepare(_ door: Door) throws {
-        let session = try Session(door, within: .seconds(30))
+    public static func prepare(_ endpoint: Endpoint) throws {
+        let session = try Session(endpoint, within: .seconds(30))
         try session.run(
             "create table if not exists \(table)(id bigint primary key, door text not null)",
             within: .seconds(30))
@@ -65,8 +67,10 @@ public final class Writer: Sendable {
     }
 
     public func start() throws {
-        for door in doors {
-            let thread = try Thread.start(name: "writer-\(door.node)") { [self] in write(through: door) }
+        for endpoint in endpoints {
+            let thread = try Thread.start(name: "writer-\(endpoint.node)") { [self] in
+                write(through: endpoint)
+            }
             threads.withLock { $0.append(thread) }
         }
     }
@@ -89,7 +93,9 @@ public final class Writer: Sendable {
     }
 
     /// How many connections and writes through a door were refused, cut, or not answered in time.
-    public func failures(through door: Door) -> Int { state.withLock { $0.failuresByDoor[door.node] ?? 0 } }
+    public func failures(through endpoint: Endpoint) -> Int {
+        state.withLock { $0.failuresByEndpoint[endpoint.node] ?? 0 }
+    }
 
     /// The longest gap that began at or after `start`, or that `start` fell into.
     public func longestGap(since start: Moment, until end: Moment = .current) -> Gap {
@@ -104,10 +110,10 @@ public final class Writer: Sendable {
     }
 
     /// The rows that were acknowledged and are not in the database behind `door`.
-    public func lost(readingFrom door: Door) throws -> [Acknowledged] {
+    public func lost(readingFrom endpoint: Endpoint) throws -> [Acknowledged] {
         // Taken first: what is acknowledged while the table is read need not be in what was read.
         let promised = acknowledged
-        let session = try Session(door, within: .seconds(10))
+        let session = try Session(endpoint, within: .seconds(10))
         let present = Set(
             try session.run("select id from \(Writer.table)", within: .seconds(30)).compactMap { row in
                 row.first.flatMap { $0 }.flatMap { Int64($0) }
@@ -115,20 +121,20 @@ public final class Writer: Sendable {
         return promised.filter { !present.contains($0.id) }
     }
 
-    private func write(through door: Door) {
+    private func write(through endpoint: Endpoint) {
         var session: Session?
         while !state.withLock({ $0.stopped || $0.acknowledged.count >= Writer.mostRecords }) {
             let began = Moment.current
             do throws(SessionError) {
-                let open = try Session.reusing(session, at: door, within: Writer.limit)
+                let open = try Session.reusing(session, at: endpoint, within: Writer.limit)
                 session = open
-                try insert(open, door)
+                try insert(open, endpoint)
             } catch .refused(let code, let message) {
-                note("\(code) \(message)", at: door)
+                note("\(code) \(message)", at: endpoint)
                 // A standby stays one for this connection's life as far as an application knows.
                 if !staysAtStandbys { session = nil }
             } catch {
-                note(error.description, at: door)
+                note(error.description, at: endpoint)
                 session = nil
             }
             let logsInAgain = staysAtStandbys && session == nil
@@ -136,18 +142,19 @@ public final class Writer: Sendable {
         }
     }
 
-    private func insert(_ session: Session, _ door: Door) throws(SessionError) {
+    private func insert(_ session: Session, _ endpoint: Endpoint) throws(SessionError) {
         let id = Writer.lastID.add(1, ordering: .relaxed).newValue
         let sent = Moment.current
-        try session.run("insert into \(Writer.table) values (\(id), '\(door.node)')", within: Writer.limit)
-        let record = Acknowledged(id: id, door: door.node, sent: sent, at: .current)
+        try session.run(
+            "insert into \(Writer.table) values (\(id), '\(endpoint.node)')", within: Writer.limit)
+        let record = Acknowledged(id: id, endpoint: endpoint.node, sent: sent, at: .current)
         state.withLock { $0.acknowledged.append(record) }
     }
 
-    private func note(_ error: String, at door: Door) {
+    private func note(_ error: String, at endpoint: Endpoint) {
         let kind = String(error.prefix(200))
         state.withLock { state in
-            state.failuresByDoor[door.node, default: 0] += 1
+            state.failuresByEndpoint[endpoint.node, default: 0] += 1
             if state.errors.count < 200 || state.errors[kind] != nil { state.errors[kind, default: 0] += 1 }
         }
     }

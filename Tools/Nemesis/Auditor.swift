@@ -31,14 +31,14 @@ final class Auditor {
     static let role = "shop"
     private static let password = "herd-shop"
     /// A new client's patience, for the login and for the write.
-    private static let patience = Duration.seconds(15)
+    private static let timeout = Duration.seconds(15)
     /// How long an audit waits for a cluster that mends itself.
     private static let selfRepair = Duration.seconds(15)
 
     private let scene: Scene
     private let history: History
     private let rootCertificate: String
-    private var herd: Herd { scene.herd }
+    private var cluster: Cluster { scene.cluster }
 
     /// - Parameter rootCertificate: the file by which new clients verify the server.
     init(_ scene: Scene, _ history: History, rootCertificate: String) {
@@ -56,9 +56,9 @@ final class Auditor {
     // MARK: What the cluster says
 
     /// What `status --check` says against the cluster; nil when it exits with 0.
-    func objection(of node: HerdNode) -> String? { check(node).objection }
+    func refusal(of node: ClusterNode) -> String? { check(node).reason }
 
-    private func check(_ node: HerdNode) -> (objection: String?, status: Status?) {
+    private func check(_ node: ClusterNode) -> (reason: String?, status: Status?) {
         let answer = node.answer(to: ["status", "--check", "--json"], within: .seconds(30))
         return (answer.refusal, decode(answer.output))
     }
@@ -72,18 +72,20 @@ final class Auditor {
 
     // MARK: What clients find
 
-    private func login(through node: HerdNode) throws(SessionError) -> Session {
-        var door = node.entrance
-        (door.user, door.password, door.rootCertificate) = (Self.role, Self.password, rootCertificate)
-        return try Session(door, within: Self.patience)
+    private func login(through node: ClusterNode) throws(SessionError) -> Session {
+        var endpoint = node.entrance
+        (endpoint.user, endpoint.password, endpoint.rootCertificate) = (
+            Self.role, Self.password, rootCertificate
+        )
+        return try Session(endpoint, within: Self.timeout)
     }
 
     /// A new login over TLS through each node, and a write that loads a library.
-    private func failuresOfNewClients(through nodes: [HerdNode]) -> [String] {
+    private func failuresOfNewClients(through nodes: [ClusterNode]) -> [String] {
         var failures: [String: [String]] = [:]
         for node in nodes {
             let write = "do $$ begin insert into nemesis_visits values ('\(node.name)'); end $$"
-            do { try login(through: node).run(write, within: Self.patience) } catch {
+            do { try login(through: node).run(write, within: Self.timeout) } catch {
                 failures["\(error)", default: []].append(node.name)
             }
         }
@@ -91,11 +93,11 @@ final class Auditor {
     }
 
     /// A machine that was removed, or has not joined yet, is no way in.
-    private func members(in status: Status?) -> [HerdNode] {
-        herd.nodes.filter { node in status?.members.contains { $0.name == node.name } ?? true }
+    private func members(in status: Status?) -> [ClusterNode] {
+        cluster.nodes.filter { node in status?.members.contains { $0.name == node.name } ?? true }
     }
 
-    private func hasSynchronousStandby(through node: HerdNode) -> Bool {
+    private func hasSynchronousStandby(through node: ClusterNode) -> Bool {
         let question =
             "select count(*) > 0 from pg_stat_replication "
             + "where state = 'streaming' and sync_state in ('sync', 'quorum')"
@@ -106,10 +108,10 @@ final class Auditor {
 
     /// - Returns: whether the node says that all is well.
     @discardableResult
-    func look(on node: HerdNode) -> Bool {
+    func look(on node: ClusterNode) -> Bool {
         let at = history.now
         let before = check(node)
-        var look = Fact.Look(node: node.name, at: at, isGreen: before.objection == nil)
+        var look = Fact.Look(node: node.name, at: at, isGreen: before.reason == nil)
         if look.isGreen { look.failures = failuresOfNewClients(through: members(in: before.status)) }
         if !look.failures.isEmpty, let after = check(node).status {
             look.wasOvertaken = after.term != before.status?.term || after.primary != before.status?.primary
@@ -123,7 +125,7 @@ final class Auditor {
     /// - Parameters:
     ///   - isHurried: has the members check at once, instead of waiting until they do so by themselves.
     ///   - awaitsGreen: goes on for a while if the cluster is not green.
-    func audit(beginningOn first: HerdNode, isHurried: Bool, awaitsGreen: Bool) {
+    func audit(beginningOn first: ClusterNode, isHurried: Bool, awaitsGreen: Bool) {
         look(on: first)
         if isHurried, history.now < HealthJudge.endOfGrace(history.facts) {
             let began = history.now
@@ -135,7 +137,7 @@ final class Auditor {
         let end = Moment.current + .microseconds(max(0, graceEnds - history.now)) + Self.selfRepair
         while true {
             let counts = history.now >= graceEnds
-            let isGreen = herd.nodes.map { look(on: $0) }.allSatisfy { $0 }
+            let isGreen = cluster.nodes.map { look(on: $0) }.allSatisfy { $0 }
             if counts, isGreen || !awaitsGreen || .current > end { return }
             pause(.seconds(1))
         }
@@ -144,26 +146,27 @@ final class Auditor {
     /// Takes a machine's power if `explain` says that writes go on without it, and waits for that.
     ///
     /// A cluster that is not green is taken at its word only if it calls the remaining primary ready.
-    func inflictLoss(of victim: HerdNode, asking node: HerdNode) throws {
+    func inflictLoss(of victim: ClusterNode, asking node: ClusterNode) throws {
         let at = history.now
         let explanation: Explanation? = decode(
             node.answer(to: ["explain", "--json"], within: .seconds(30)).output)
-        let (objection, status) = check(node)
+        let (reason, status) = check(node)
         let promise = explanation?.nextLosses.first { $0.lost.contains(victim.name) }
         let heir = promise?.successors.first ?? explanation?.primary
         guard let promise, promise.outcome != "writes_stop",
-            objection == nil || status?.members.first(where: { $0.name == heir })?.ready == true
+            reason == nil || status?.members.first(where: { $0.name == heir })?.ready == true
         else {
-            say("           the loss of \(victim.name) is not promised: \(objection ?? promise?.text ?? "")")
+            printLine(
+                "           the loss of \(victim.name) is not promised: \(reason ?? promise?.text ?? "")")
             return
         }
         history.note(Mark(mark: "power", at: history.now, nodes: [victim.name], what: promise.text))
-        say("           \(scene.called(victim)) loses its power: \(promise.text)")
+        printLine("           \(scene.called(victim)) loses its power: \(promise.text)")
         try scene.losePower(of: victim)
         let others = members(in: status).filter { $0 !== victim }
         var loss = Fact.Loss(
             node: victim.name, at: at, promise: promise.text,
-            owesStandby: objection == nil && others.count > 1)
+            owesStandby: reason == nil && others.count > 1)
         wait {
             loss.failures = failuresOfNewClients(through: others)
             loss.hasSynchronousStandby =
@@ -179,9 +182,9 @@ final class Auditor {
     func awaitRecovery() -> Bool {
         var failures: [String] = []
         wait {
-            failures = herd.nodes.compactMap { node in objection(of: node).map { "\(node.name) says: \($0)" }
+            failures = cluster.nodes.compactMap { node in refusal(of: node).map { "\(node.name) says: \($0)" }
             }
-            if failures.isEmpty { failures = failuresOfNewClients(through: herd.nodes) }
+            if failures.isEmpty { failures = failuresOfNewClients(through: cluster.nodes) }
             return failures.isEmpty
         }
         history.note(.recovery(Fact.Recovery(at: history.now, failures: failures)))
@@ -194,7 +197,7 @@ final class Auditor {
     }
 }
 
-extension HerdNode {
+extension ClusterNode {
     /// How a command has ended.
     struct Answer {
         /// Nil when it did not end in time.

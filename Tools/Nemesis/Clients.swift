@@ -9,24 +9,24 @@ final class Clients: Sendable {
     private static let beat: Duration = .milliseconds(30)
 
     /// Of each client, by its name.
-    private let work: [(name: String, load: any Load, door: Door)]
+    private let work: [(name: String, load: any Load, endpoint: Endpoint)]
     private let history: History
     private let hasEnded = Atomic(false)
     private let threads = Mutex<[Thread]>([])
 
-    init(_ loads: [any Load], through doors: [Door], _ history: History) {
+    init(_ loads: [any Load], through endpoints: [Endpoint], _ history: History) {
         self.history = history
         work = loads.enumerated().flatMap { number, load in
-            doors.map { ("\(load.name)-\(number + 1)-\($0.node)", load, $0) }
+            endpoints.map { ("\(load.name)-\(number + 1)-\($0.node)", load, $0) }
         }
     }
 
     var names: Set<String> { Set(work.map(\.name)) }
 
     func start(_ random: inout SeededRandom) throws {
-        for (name, load, door) in work {
+        for (name, load, endpoint) in work {
             let own = SeededRandom(seed: random.next())
-            let thread = try Thread.start(name: name) { [self] in go(name, load, door, own) }
+            let thread = try Thread.start(name: name) { [self] in go(name, load, endpoint, own) }
             threads.withLock { $0.append(thread) }
         }
     }
@@ -41,12 +41,12 @@ final class Clients: Sendable {
         running.forEach { $0.join() }
     }
 
-    private func go(_ name: String, _ load: any Load, _ door: Door, _ seeded: SeededRandom) {
+    private func go(_ name: String, _ load: any Load, _ endpoint: Endpoint, _ seeded: SeededRandom) {
         var random = seeded
         var session: Session?
         while !hasEnded.load(ordering: .relaxed) {
             let began = Moment.current
-            if session == nil { session = try? Session(door, within: .seconds(2)) }
+            if session == nil { session = try? Session(endpoint, within: .seconds(2)) }
             if let open = session, !act(name, load, open, &random) { session = nil }
             pause(Self.beat - (.current - began))
         }
@@ -56,18 +56,18 @@ final class Clients: Sendable {
     private func act(
         _ name: String, _ load: any Load, _ session: Session, _ random: inout SeededRandom
     ) -> Bool {
-        var deed = Deed(name, .insert)
-        (deed.sent, deed.major) = (history.now, session.major)
+        var operation = ClientOperation(name, .insert)
+        (operation.sent, operation.major) = (history.now, session.major)
         do throws(SessionError) {
-            try load.act(session, &deed, &random)
-            deed.outcome = .done
+            try load.act(session, &operation, &random)
+            operation.outcome = .done
         } catch .refused {
-            deed.outcome = .refused
+            operation.outcome = .refused
         } catch {
-            deed.outcome = .unknown
+            operation.outcome = .unknown
         }
-        deed.answered = history.now
-        history.note(deed)
-        return deed.outcome == .done
+        operation.answered = history.now
+        history.note(operation)
+        return operation.outcome == .done
     }
 }

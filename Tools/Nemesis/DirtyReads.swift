@@ -15,27 +15,31 @@ enum DirtyReads {
     private static let afterlife = 1_000_000
 
     /// - Returns: the deeds without the last number of each such read, and how many reads those are.
-    static func excuse(_ deeds: [Deed], after kills: [PostmasterKill]) -> (deeds: [Deed], excused: Int) {
-        var brokenOff: [Int: Deed] = [:]
-        for deed in deeds where deed.kind == .append && deed.outcome == .unknown {
-            if let number = deed.number { brokenOff[number] = deed }
+    static func excuse(_ clientOperations: [ClientOperation], after kills: [PostmasterKill]) -> (
+        clientOperations: [ClientOperation], excused: Int
+    ) {
+        var brokenOff: [Int: ClientOperation] = [:]
+        for operation in clientOperations where operation.kind == .append && operation.outcome == .unknown {
+            if let number = operation.number { brokenOff[number] = operation }
         }
-        var deeds = deeds.sorted { $0.sent < $1.sent }
-        var next: [String: Deed] = [:]
+        var clientOperations = clientOperations.sorted { $0.sent < $1.sent }
+        var next: [String: ClientOperation] = [:]
         var excused = 0
-        for index in deeds.indices.reversed() {
-            let read = deeds[index]
+        for index in clientOperations.indices.reversed() {
+            let read = clientOperations[index]
             guard let after = next.updateValue(read, forKey: read.client), after.outcome != .done,
                 read.kind == .read, let append = read.seen?.last.flatMap({ brokenOff[$0] }),
                 append.key == read.key, kills.contains(where: { isExplained(read, append, by: $0) })
             else { continue }
-            deeds[index].seen?.removeLast()
+            clientOperations[index].seen?.removeLast()
             excused += 1
         }
-        return (deeds, excused)
+        return (clientOperations, excused)
     }
 
-    private static func isExplained(_ read: Deed, _ append: Deed, by kill: PostmasterKill) -> Bool {
+    private static func isExplained(
+        _ read: ClientOperation, _ append: ClientOperation, by kill: PostmasterKill
+    ) -> Bool {
         let dying = kill.began...kill.ended + afterlife
         return read.server == kill.node && dying.contains(read.answered) && dying.contains(append.answered)
     }

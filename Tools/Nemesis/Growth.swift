@@ -1,7 +1,7 @@
 internal import Lab
 internal import Platform
 
-/// Something that must not grow as long as a herd runs, as it was read at one moment.
+/// Something that must not grow as long as a cluster runs, as it was read at one moment.
 struct Gauge: Equatable {
     /// Of whom: "matriarchd of pg1".
     var owner: String
@@ -14,9 +14,9 @@ struct Gauge: Equatable {
     var process: Int32?
 
     /// Memory, descriptors and threads of each node's agent, guard and proxy.
-    static func ofPrograms(_ herd: Herd) throws -> [Gauge] {
-        try herd.nodes.flatMap { node in
-            try [HerdNode.Part.agent, .guardian, .relay].flatMap { part in
+    static func ofPrograms(_ cluster: Cluster) throws -> [Gauge] {
+        try cluster.nodes.flatMap { node in
+            try [ClusterNode.Part.agent, .guardian, .relay].flatMap { part in
                 let process = try node.process(part)
                 let readings = [
                     ("kB", try Footprint.proportionalBytes(process) >> 10, 12 << 10),
@@ -34,8 +34,8 @@ struct Gauge: Equatable {
 
     /// What each node keeps on its disk. The allowances are the bounds that the manual names: two files of
     /// events, `max_wal_size` with `wal_keep_size`, and the few diverged logs that are kept.
-    static func ofDisks(_ herd: Herd) throws -> [Gauge] {
-        try herd.nodes.flatMap { node in
+    static func ofDisks(_ cluster: Cluster) throws -> [Gauge] {
+        try cluster.nodes.flatMap { node in
             let places = [
                 ("state", node.stateDirectory, 3),
                 ("WAL", node.dataDirectory + "/pg_wal", 1024 + 256),

@@ -3,11 +3,11 @@ internal import Lab
 internal import Platform
 internal import Synchronization
 
-/// All deeds and all that was done to the herd, in memory for the judges and in a file for people: a JSON
+/// All deeds and all that was done to the cluster, in memory for the judges and in a file for people: a JSON
 /// object on each line.
 final class History: Sendable {
     private struct State {
-        var deeds: [Deed] = []
+        var clientOperations: [ClientOperation] = []
         var facts: [Fact] = []
         var acknowledgements: [Int] = []
         /// When each client was last told that something is done.
@@ -36,12 +36,14 @@ final class History: Sendable {
         Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(startedAt + Double(moment) / 1e6)
     }
 
-    func note(_ deed: Deed) {
+    func note(_ operation: ClientOperation) {
         state.withLock { state in
-            state.deeds.append(deed)
-            if deed.outcome == .done { state.lastDone[deed.client] = deed.answered }
-            if deed.outcome == .done, deed.kind != .read { state.acknowledgements.append(deed.answered) }
-            append(deed, &state)
+            state.clientOperations.append(operation)
+            if operation.outcome == .done { state.lastDone[operation.client] = operation.answered }
+            if operation.outcome == .done, operation.kind != .read {
+                state.acknowledgements.append(operation.answered)
+            }
+            append(operation, &state)
         }
     }
 
@@ -70,7 +72,7 @@ final class History: Sendable {
         state.text = []
     }
 
-    var deeds: [Deed] { state.withLock { $0.deeds } }
+    var clientOperations: [ClientOperation] { state.withLock { $0.clientOperations } }
     var facts: [Fact] { state.withLock { $0.facts } }
 
     /// - Throws: when a line could not be written.

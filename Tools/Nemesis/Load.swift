@@ -10,9 +10,10 @@ protocol Load: Sendable {
     /// Makes the tables.
     func prepare(_ session: Session) throws
     /// One deed; what it is goes into `deed` before it is asked for.
-    func act(_ session: Session, _ deed: inout Deed, _ random: inout SeededRandom) throws(SessionError)
+    func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
+        throws(SessionError)
     /// - Parameter session: to the primary, after everything.
-    func judge(_ deeds: [Deed], _ session: Session) throws -> [String]
+    func judge(_ clientOperations: [ClientOperation], _ session: Session) throws -> [String]
 }
 
 extension Load {
@@ -42,9 +43,11 @@ struct InsertLoad: Load {
         try session.run("create table nemesis_rows (number bigint not null)")
     }
 
-    func act(_ session: Session, _ deed: inout Deed, _ random: inout SeededRandom) throws(SessionError) {
+    func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
+        throws(SessionError)
+    {
         let number = last.next()
-        deed.number = number
+        operation.number = number
         let words = "insert into nemesis_rows values (\(number))"
         if !random.chance(0.02) {
             try session.run(words, within: Self.limit)
@@ -60,18 +63,22 @@ struct InsertLoad: Load {
         }
     }
 
-    func judge(_ deeds: [Deed], _ session: Session) throws -> [String] {
-        Judges.inserts(deeds, found: try rows(session))
+    func judge(_ clientOperations: [ClientOperation], _ session: Session) throws -> [String] {
+        Judges.inserts(clientOperations, found: try rows(session))
     }
 
     /// - Parameter deeds: of all loads; a run without this one has nothing to look for.
-    func judge(_ deeds: [Deed], restoredFrom began: Int, _ session: Session) throws -> [String] {
-        let own = deeds.filter { $0.client.hasPrefix(name + "-") }
+    func judge(_ clientOperations: [ClientOperation], restoredFrom began: Int, _ session: Session) throws
+        -> [String]
+    {
+        let own = clientOperations.filter { $0.client.hasPrefix(name + "-") }
         return own.isEmpty ? [] : Judges.restore(own, began: began, found: try rows(session))
     }
 
-    func judge(_ deeds: [Deed], restoredTo moment: Int, _ session: Session) throws -> [String] {
-        let own = deeds.filter { $0.client.hasPrefix(name + "-") }
+    func judge(_ clientOperations: [ClientOperation], restoredTo moment: Int, _ session: Session) throws
+        -> [String]
+    {
+        let own = clientOperations.filter { $0.client.hasPrefix(name + "-") }
         return own.isEmpty ? [] : Judges.restore(own, to: moment, found: try rows(session))
     }
 
@@ -94,14 +101,16 @@ struct AccountLoad: Load {
         try session.run("insert into nemesis_accounts select id, \(Self.each) from \(ids)")
     }
 
-    func act(_ session: Session, _ deed: inout Deed, _ random: inout SeededRandom) throws(SessionError) {
+    func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
+        throws(SessionError)
+    {
         if random.chance(0.3) {
-            deed.kind = .read
+            operation.kind = .read
             let sum = try session.value("select sum(balance) from nemesis_accounts", within: Self.limit)
-            deed.seen = numbers(sum)
+            operation.seen = numbers(sum)
             return
         }
-        deed.kind = .transfer
+        operation.kind = .transfer
         let from = Int.random(in: 1...Self.accounts, using: &random)
         let to = from % Self.accounts + 1
         let amount = Int.random(in: 1...20, using: &random)
@@ -115,10 +124,10 @@ struct AccountLoad: Load {
         try session.run("commit", within: Self.limit)
     }
 
-    func judge(_ deeds: [Deed], _ session: Session) throws -> [String] {
-        var last = Deed("the end", .read, .done)
+    func judge(_ clientOperations: [ClientOperation], _ session: Session) throws -> [String] {
+        var last = ClientOperation("the end", .read, .done)
         last.seen = numbers(try session.value("select sum(balance) from nemesis_accounts"))
-        return Judges.accounts(deeds + [last], total: Self.accounts * Self.each)
+        return Judges.accounts(clientOperations + [last], total: Self.accounts * Self.each)
     }
 }
 
@@ -145,29 +154,31 @@ struct ListLoad: Load {
         try session.run("create table nemesis_lists (key int primary key, numbers int[] not null)")
     }
 
-    func act(_ session: Session, _ deed: inout Deed, _ random: inout SeededRandom) throws(SessionError) {
+    func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
+        throws(SessionError)
+    {
         let place = Int.random(in: 0..<Self.lists, using: &random)
         if random.chance(readShare) {
             let key = last.value / (Self.lists * Self.each) * Self.lists + place
-            (deed.kind, deed.key) = (.read, key)
+            (operation.kind, operation.key) = (.read, key)
             let words = "select numbers, \(Self.server) from nemesis_lists where key = \(key)"
             let row = try session.run(words, within: Self.limit).first
-            (deed.seen, deed.server) = (numbers(row?[0]), row?[1])
+            (operation.seen, operation.server) = (numbers(row?[0]), row?[1])
             return
         }
         let number = last.next()
         let key = number / (Self.lists * Self.each) * Self.lists + place
-        (deed.kind, deed.key, deed.number) = (.append, key, number)
+        (operation.kind, operation.key, operation.number) = (.append, key, number)
         let words =
             "insert into nemesis_lists as old values (\(key), array[\(number)]) on conflict (key)"
             + " do update set numbers = old.numbers || \(number) returning numbers"
-        deed.seen = numbers(try session.value(words, within: Self.limit))
+        operation.seen = numbers(try session.value(words, within: Self.limit))
     }
 
-    func judge(_ deeds: [Deed], _ session: Session) throws -> [String] {
+    func judge(_ clientOperations: [ClientOperation], _ session: Session) throws -> [String] {
         let rows = try session.run("select key, numbers from nemesis_lists", within: .seconds(60))
         let found = rows.map { (numbers($0[0]).first ?? 0, numbers($0[1])) }
-        return Judges.lists(deeds, found: Dictionary(found) { first, _ in first })
+        return Judges.lists(clientOperations, found: Dictionary(found) { first, _ in first })
     }
 }
 
@@ -187,9 +198,11 @@ struct BatchLoad: Load {
         try session.run("create table nemesis_batches (number bigint not null, part int not null)")
     }
 
-    func act(_ session: Session, _ deed: inout Deed, _ random: inout SeededRandom) throws(SessionError) {
+    func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
+        throws(SessionError)
+    {
         let number = last.next()
-        deed.number = number
+        operation.number = number
         let rows = (1...Self.parts).map { part in
             "savepoint s\(part); insert into nemesis_batches values (\(number), \(part))"
         }
@@ -202,7 +215,7 @@ struct BatchLoad: Load {
         try session.run("commit", within: Self.limit)
     }
 
-    func judge(_ deeds: [Deed], _ session: Session) throws -> [String] {
+    func judge(_ clientOperations: [ClientOperation], _ session: Session) throws -> [String] {
         let rows = try session.run(
             "select number, count(*), count(distinct part) from nemesis_batches group by number",
             within: .seconds(60))
@@ -210,7 +223,7 @@ struct BatchLoad: Load {
         let broken = rows.filter { $0[1] != whole || $0[2] != whole }.map {
             "HALF: batch \($0[0] ?? "") has \($0[1] ?? "") rows of \(whole)"
         }
-        return broken + Judges.inserts(deeds, found: rows.compactMap { $0[0].flatMap { Int($0) } })
+        return broken + Judges.inserts(clientOperations, found: rows.compactMap { $0[0].flatMap { Int($0) } })
     }
 }
 

@@ -1,4 +1,4 @@
-/// One thing that was done to the herd, as its history has it. The simulator's tests replay these lines.
+/// One thing that was done to the cluster, as its history has it. The simulator's tests replay these lines.
 public struct Mark: Hashable, Codable, Sendable {
     /// Everything that was broken is put right.
     public static let mend = "mend"

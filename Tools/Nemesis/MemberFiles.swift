@@ -14,33 +14,33 @@ final class MemberFiles {
     static let brokenWord = "not_there"
     static let settingsFiles = ["postgresql.conf", "postgresql.auto.conf"]
 
-    private let herd: Herd
+    private let cluster: Cluster
     private let hasDisks: Bool
     /// What each member should have; nil before the first one is issued.
     private var certificate: Certificate?
-    private var room: String { herd.directory + "/shared/certificates" }
+    private var room: String { cluster.directory + "/shared/certificates" }
 
     /// Gives each node a secret file of its own, since each agent overwrites it in a rotation.
-    init(_ herd: Herd, hasDisks: Bool) throws {
-        (self.herd, self.hasDisks) = (herd, hasDisks)
-        let secret = try Files.readText(herd.directory + "/shared/cluster.secret")
-        for node in herd.nodes {
-            try herd.machine.write(secret, to: secretPath(node))
+    init(_ cluster: Cluster, hasDisks: Bool) throws {
+        (self.cluster, self.hasDisks) = (cluster, hasDisks)
+        let secret = try Files.readText(cluster.directory + "/shared/cluster.secret")
+        for node in cluster.nodes {
+            try cluster.machine.write(secret, to: secretPath(node))
             try node.configure(["cluster_secret_file": secretPath(node)])
         }
-        try herd.machine.makeDirectory(room)
+        try cluster.machine.makeDirectory(room)
     }
 
-    private func secretPath(_ node: HerdNode) -> String { node.directory + "/cluster.secret" }
+    private func secretPath(_ node: ClusterNode) -> String { node.directory + "/cluster.secret" }
 
     /// A new machine gets the secret of a member.
-    func provide(_ node: HerdNode, from member: HerdNode) throws {
-        try herd.machine.write(try Files.readText(secretPath(member)), to: secretPath(node))
+    func provide(_ node: ClusterNode, from member: ClusterNode) throws {
+        try cluster.machine.write(try Files.readText(secretPath(member)), to: secretPath(node))
         if let certificate { try install(certificate, on: node) }
     }
 
     func mend() throws {
-        for node in herd.nodes {
+        for node in cluster.nodes {
             var hasChanged = false
             if let certificate, !has(certificate, node) {
                 try install(certificate, on: node)
@@ -58,21 +58,21 @@ final class MemberFiles {
     }
 
     /// A Postgres that does not run reads its files when it starts.
-    func reload(_ node: HerdNode) { _ = try? node.signal(SIGHUP, .postmaster) }
+    func reload(_ node: ClusterNode) { _ = try? node.signal(SIGHUP, .postmaster) }
 
     /// Synced, or a loss of power would undo it.
-    private func write(_ text: String, to path: String, on node: HerdNode) throws {
-        try herd.machine.write(text, to: path)
+    private func write(_ text: String, to path: String, on node: ClusterNode) throws {
+        try cluster.machine.write(text, to: path)
         try Tool.run(["sync", path, node.ownVolume])
     }
 
     // MARK: Settings
 
-    private func dataPath(_ name: String, _ node: HerdNode) -> String {
+    private func dataPath(_ name: String, _ node: ClusterNode) -> String {
         (hasDisks ? node.ownVolume + "/data" : node.dataDirectory) + "/" + name
     }
 
-    func append(_ line: String, to name: String, of node: HerdNode) throws {
+    func append(_ line: String, to name: String, of node: ClusterNode) throws {
         let path = dataPath(name, node)
         try write(try Files.readText(path) + line + "\n", to: path, on: node)
     }
@@ -81,7 +81,7 @@ final class MemberFiles {
 
     /// The settings that name the certificate, which has the same path on every machine.
     var certificateSettings: [String] {
-        let volume = herd.nodes[0].volume
+        let volume = cluster.nodes[0].volume
         return ["ssl_cert_file=\(volume)/server.crt", "ssl_key_file=\(volume)/server.key"]
     }
 
@@ -108,19 +108,19 @@ final class MemberFiles {
     func renewCertificate() throws {
         let new = try issue(days: 20)
         certificate = new
-        for node in herd.nodes { try install(new, on: node) }
+        for node in cluster.nodes { try install(new, on: node) }
     }
 
-    func install(_ certificate: Certificate, on node: HerdNode) throws {
+    func install(_ certificate: Certificate, on node: ClusterNode) throws {
         try write(certificate.text, to: node.ownVolume + "/server.crt", on: node)
         try write(certificate.key, to: node.ownVolume + "/server.key", on: node)
     }
 
-    func makeKeyUnreadable(on node: HerdNode) throws {
+    func makeKeyUnreadable(on node: ClusterNode) throws {
         try Tool.run(["chmod", "0", node.ownVolume + "/server.key"])
     }
 
-    private func has(_ certificate: Certificate, _ node: HerdNode) -> Bool {
+    private func has(_ certificate: Certificate, _ node: ClusterNode) -> Bool {
         let key = node.ownVolume + "/server.key"
         var status = stat()
         return stat(key, &status) == 0 && status.st_mode & 0o777 == 0o600

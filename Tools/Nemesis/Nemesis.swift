@@ -1,7 +1,7 @@
 internal import Consensus
 internal import Lab
 
-/// Breaks a real herd again and again while clients work, and judges what they were told.
+/// Breaks a real cluster again and again while clients work, and judges what they were told.
 public final class Nemesis {
     public struct Options: Sendable {
         public var minutes = 10.0
@@ -21,7 +21,7 @@ public final class Nemesis {
         public init() {}
     }
 
-    public static var strikeNames: [String] { Strike.all.map(\.name) }
+    public static var faultNames: [String] { Fault.all.map(\.name) }
     public static var operationNames: [String] { Operation.all.map(\.name) }
     public static var loadNames: [String] { allLoads().map(\.name) }
 
@@ -30,26 +30,26 @@ public final class Nemesis {
     private let options: Options
     private let scene: Scene
     private let history: History
-    private let strikes: [Strike]
+    private let faults: [Fault]
     private let operations: [Operation]
     /// Nil in a run without one.
     private let admin: Operator?
     private var rounds = 0
     /// How many of `HealthJudge`'s complaints were said when they arose.
     private var told = 0
-    /// Draws strikes and pauses. A strike draws for itself: how often depends on how the herd is.
+    /// Draws strikes and pauses. A strike draws for itself: how often depends on how the cluster is.
     private var plan: SeededRandom
     private var refusals = 0
     private var kills: [PostmasterKill] = []
-    private var lastStrike = "no strike"
+    private var lastFault = "no strike"
     private var complaints: [String] = []
-    /// Of the members, when the herd did not come right.
+    /// Of the members, when the cluster did not come right.
     private var lastWords: [String]?
     private var firstGauges: [Gauge] = []
     private let loads: [any Load]
     private let clients: Clients
 
-    /// Makes the herd; what happens is said line by line.
+    /// Makes the cluster; what happens is said line by line.
     public init(_ options: Options) throws {
         self.options = options
         let history = try History(at: options.history)
@@ -59,17 +59,17 @@ public final class Nemesis {
         let scene = try Scene(nodes: options.nodes, archives: options.archives, operations: operations)
         (self.scene, self.operations) = (scene, operations ?? [])
         admin = scene.files.map { Operator(scene, $0, history) }
-        strikes = Strike.all.filter { strike in
-            (options.only.isEmpty || options.only.contains(strike.name))
-                && strike.leastNodes <= options.nodes && (scene.hasDisks || !strike.needsDisks)
-                && (options.archives || !strike.needsArchive)
+        faults = Fault.all.filter { fault in
+            (options.only.isEmpty || options.only.contains(fault.name))
+                && fault.leastNodes <= options.nodes && (scene.hasDisks || !fault.needsDisks)
+                && (options.archives || !fault.needsArchive)
         }
-        if strikes.isEmpty, self.operations.isEmpty {
+        if faults.isEmpty, self.operations.isEmpty {
             throw LabError("none of \(options.only.sorted()) can be done here")
         }
         loads = Self.allLoads().filter { options.loads.isEmpty || options.loads.contains($0.name) }
         let readers: [any Load] = loads.compactMap { ($0 as? ListLoad)?.reader }
-        clients = Clients(loads + readers, through: scene.herd.entrances, history)
+        clients = Clients(loads + readers, through: scene.cluster.entrances, history)
     }
 
     /// - Returns: what was wrong; nothing when all is well.
@@ -82,11 +82,11 @@ public final class Nemesis {
                     if let admin { try round(with: admin) } else { try round() }
                 }
             } catch {
-                // What keeps the herd from coming right may have done worse: it is judged all the same.
+                // What keeps the cluster from coming right may have done worse: it is judged all the same.
                 complaints.append("\(error)")
                 lastWords = whatMembersWaitFor()
                 try scene.mend()
-                try admin?.runErrands()
+                try admin?.runPendingCommands()
             }
             stop()
             try judge()
@@ -97,20 +97,20 @@ public final class Nemesis {
         complaints =
             scene.watch.violations + HealthJudge.complaints(history.facts) + (admin?.complaints ?? [])
             + complaints
-        for complaint in complaints { say("WRONG: \(complaint)") }
+        for complaint in complaints { printLine("WRONG: \(complaint)") }
         if let first = complaints.first {
-            say("logs of the nodes: \(try scene.herd.keepLogs())")
-            (lastWords ?? whatMembersWaitFor()).forEach { say($0) }
-            say("WRONG after \(lastStrike): \(first.prefix { !$0.isNewline })")
+            printLine("logs of the nodes: \(try scene.cluster.keepLogs())")
+            (lastWords ?? whatMembersWaitFor()).forEach { printLine($0) }
+            printLine("WRONG after \(lastFault): \(first.prefix { !$0.isNewline })")
         }
         try history.finish()
-        try scene.herd.destroy()
+        try scene.cluster.destroy()
         return complaints
     }
 
     /// Last and short: of a run on another machine often no more than the end is kept.
     private func whatMembersWaitFor() -> [String] {
-        scene.herd.nodes.flatMap { node in
+        scene.cluster.nodes.flatMap { node in
             let own = (try? node.view())?.member(node.name)
             let events = node.log().split(whereSeparator: \.isNewline).filter { $0.contains(" event=") }
             return ["\(node.name): " + (own.map { "\($0.role), \($0.reason ?? $0.state)" } ?? "no answer")]
@@ -119,11 +119,11 @@ public final class Nemesis {
     }
 
     private func begin() throws {
-        let herd = scene.herd
-        try herd.start()
+        let cluster = scene.cluster
+        try cluster.start()
         try scene.becomeWhole()
-        try herd.createDatabase()
-        let session = try Session(try herd.primary().entrance, within: .seconds(10))
+        try cluster.createDatabase()
+        let session = try Session(try cluster.primary().entrance, within: .seconds(10))
         for load in loads { try load.prepare(session) }
         try session.run("create table \(SingleWriterWatch.table) (node text not null)")
         try scene.archive?.begin()
@@ -133,11 +133,11 @@ public final class Nemesis {
         try scene.watch.start()
         try everybodyIsServed(since: 0)
         try becomeWhole()
-        firstGauges = try Gauge.ofPrograms(herd)
+        firstGauges = try Gauge.ofPrograms(cluster)
         let disks = scene.hasDisks ? "" : ", none of disks: no loop devices here"
-        let kinds = "\(strikes.count) kinds of strikes\(disks)"
+        let kinds = "\(faults.count) kinds of strikes\(disks)"
         let more = admin == nil ? "" : "; \(operations.count) operations"
-        say("\(herd.nodes.count) nodes; \(kinds)\(more); history in \(history.path)")
+        printLine("\(cluster.nodes.count) nodes; \(kinds)\(more); history in \(history.path)")
     }
 
     private func stop() {
@@ -145,11 +145,11 @@ public final class Nemesis {
         scene.watch.stop()
     }
 
-    /// One strike, often a second one while it lasts or while the herd recovers; then everything is mended
+    /// One strike, often a second one while it lasts or while the cluster recovers; then everything is mended
     /// and must come right.
     private func round() throws {
         let start = history.now
-        let first = try strike()
+        let first = try fault()
         switch Int.random(in: 0..<10, using: &plan) {
         case 0..<6:
             pause(first.least + plan.duration(upTo: .seconds(6)))
@@ -157,13 +157,13 @@ public final class Nemesis {
         case 6..<9:
             // In the middle of what the first one has caused.
             pause(plan.duration(upTo: .seconds(4)))
-            strikeAgain()
+            inflictAnotherFault()
             pause(plan.duration(upTo: .seconds(8)))
         default:
             pause(first.least)
             try mend()
             pause(plan.duration(upTo: .seconds(3)))
-            strikeAgain()
+            inflictAnotherFault()
             pause(plan.duration(upTo: .seconds(4)))
         }
         try comeRight(since: start)
@@ -173,7 +173,7 @@ public final class Nemesis {
     private func round(with admin: Operator) throws {
         rounds += 1
         defer { tellFindings() }
-        if operations.isEmpty || (!strikes.isEmpty && plan.chance(0.3)) {
+        if operations.isEmpty || (!faults.isEmpty && plan.chance(0.3)) {
             try round()
         } else {
             try operate(admin)
@@ -183,28 +183,28 @@ public final class Nemesis {
 
     /// One operation, at times a second one, an audit, and then often a promised loss or a strike.
     private func operate(_ admin: Operator) throws {
-        let (start, herd) = (history.now, scene.herd)
+        let (start, cluster) = (history.now, scene.cluster)
         // A round takes some fifteen seconds, so what is final waits for the second half of the run.
         let isLate = !options.only.isEmpty || Double(rounds) > 2 * options.minutes
         guard let first = operations.filter({ isLate || !$0.isFinal }).randomElement(using: &plan) else {
             throw LabError("no operations")
         }
         let second = operations.filter(\.mayFollow).randomElement(using: &plan)
-        lastStrike = first.name
+        lastFault = first.name
         try admin.perform(first, seed: plan.next())
         if plan.chance(0.25), !first.standsAlone, let second {
             admin.auditor.look(on: admin.desk)
-            lastStrike += " and \(second.name)"
+            lastFault += " and \(second.name)"
             try admin.perform(second, seed: plan.next())
         }
         admin.auditor.audit(
             beginningOn: admin.desk, isHurried: plan.chance(0.5), awaitsGreen: plan.chance(0.7))
         switch Int.random(in: 0..<10, using: &plan) {
         case 0..<6:
-            scene.beginStrike(seed: plan.next())
-            try admin.auditor.inflictLoss(of: scene.victim(), asking: admin.draw(herd.nodes))
-        case 6..<9 where !strikes.isEmpty && !first.standsAlone:
-            strikeAgain()
+            scene.beginFault(seed: plan.next())
+            try admin.auditor.inflictLoss(of: scene.victim(), asking: admin.draw(cluster.nodes))
+        case 6..<9 where !faults.isEmpty && !first.standsAlone:
+            inflictAnotherFault()
             pause(plan.duration(upTo: .seconds(8)))
         default: break
         }
@@ -214,20 +214,20 @@ public final class Nemesis {
     /// At once, because the run goes on after them.
     private func tellFindings() {
         let found = HealthJudge.complaints(history.facts)
-        for finding in found.dropFirst(told) { say("           FOUND after \(lastStrike): \(finding)") }
+        for finding in found.dropFirst(told) { printLine("           FOUND after \(lastFault): \(finding)") }
         told = found.count
     }
 
     private func comeRight(since start: Int) throws {
         try mend()
-        try admin?.runErrands()
+        try admin?.runPendingCommands()
         let mended = history.now
         try writesGoOn(while: "nothing is broken any more")
         let writable = Duration.microseconds(history.now - mended)
         try everybodyIsServed(since: mended)
         try becomeWhole()
         let whole = Duration.microseconds(history.now - mended)
-        say(
+        printLine(
             "           no writes for \(history.longestGap(since: start).forPeople) at most;"
                 + " mended, and writable after \(writable.forPeople), whole after \(whole.forPeople)")
     }
@@ -239,46 +239,46 @@ public final class Nemesis {
 
     private func becomeWhole() throws {
         let view = try scene.becomeWhole()
-        let names = scene.herd.nodes.map(\.name)
+        let names = scene.cluster.nodes.map(\.name)
         let nodes = names.filter { $0 == view.primary } + names.filter { $0 != view.primary }
         history.note(Mark(mark: Mark.whole, at: history.now, nodes: nodes, what: "seed \(options.seed)"))
     }
 
-    private func strike() throws -> Strike {
-        guard let strike = strikes.randomElement(using: &plan) else { throw LabError("no strikes") }
+    private func fault() throws -> Fault {
+        guard let fault = faults.randomElement(using: &plan) else { throw LabError("no strikes") }
         let at = history.now
-        scene.beginStrike(seed: plan.next())
-        lastStrike = strike.name
-        defer { _ = admin?.unannounced(strike.name) }
+        scene.beginFault(seed: plan.next())
+        lastFault = fault.name
+        defer { _ = admin?.unannounced(fault.name) }
         do {
-            let text = try strike.act(scene)
-            if strike.killsPostmaster, let victim = scene.drawn.first {
+            let text = try fault.act(scene)
+            if fault.killsPostmaster, let victim = scene.drawn.first {
                 kills.append(PostmasterKill(node: victim.name, began: at, ended: history.now))
             }
             if text.contains("refused") { refusals += 1 }
-            history.note(Mark(mark: strike.name, at: at, nodes: scene.drawn.map(\.name), what: text))
-            say("\(Duration.microseconds(at).forPeople)  \(strike.name): \(text)")
-            return strike
+            history.note(Mark(mark: fault.name, at: at, nodes: scene.drawn.map(\.name), what: text))
+            printLine("\(Duration.microseconds(at).forPeople)  \(fault.name): \(text)")
+            return fault
         } catch {
-            throw LabError("\(strike.name): \(error)")
+            throw LabError("\(fault.name): \(error)")
         }
     }
 
     /// What is broken already can't always be broken again.
-    private func strikeAgain() {
-        do { _ = try strike() } catch { say("           not possible now: \(error)") }
+    private func inflictAnotherFault() {
+        do { _ = try fault() } catch { printLine("           not possible now: \(error)") }
     }
 
     private func writesGoOn(while what: String) throws {
         let since = history.now
-        try scene.herd.until("writes go on while \(what)", within: Scene.limit) {
+        try scene.cluster.until("writes go on while \(what)", within: Scene.limit) {
             history.isWritten(since: since)
         }
     }
 
     private func everybodyIsServed(since moment: Int) throws {
         var waiting = clients.names
-        try scene.herd.until("every client is served again", within: Scene.limit) {
+        try scene.cluster.until("every client is served again", within: Scene.limit) {
             waiting = clients.names.subtracting(history.served(since: moment))
             return waiting.isEmpty
         }
@@ -287,49 +287,50 @@ public final class Nemesis {
     // MARK: the end
 
     private func judge() throws {
-        let herd = scene.herd
-        let survivors = Rollback.survivors(of: history.deeds, after: admin?.rollbacks ?? [])
+        let cluster = scene.cluster
+        let survivors = Rollback.survivors(of: history.clientOperations, after: admin?.rollbacks ?? [])
         let (judged, excused) = DirtyReads.excuse(survivors, after: kills)
-        say("\(excused) dirty reads were excused, after \(kills.count) strikes that killed a postmaster")
-        let deeds = Dictionary(grouping: judged) { $0.client.prefix { $0 != "-" } }
+        printLine(
+            "\(excused) dirty reads were excused, after \(kills.count) strikes that killed a postmaster")
+        let clientOperations = Dictionary(grouping: judged) { $0.client.prefix { $0 != "-" } }
         for load in loads {
-            let own = deeds[Substring(load.name)] ?? []
+            let own = clientOperations[Substring(load.name)] ?? []
             var found: [String]?
-            try herd.until("the \(load.name) can be read", within: Scene.limit) {
-                found = try? load.judge(own, Session(herd.primary().entrance, within: .seconds(10)))
+            try cluster.until("the \(load.name) can be read", within: Scene.limit) {
+                found = try? load.judge(own, Session(cluster.primary().entrance, within: .seconds(10)))
                 return found != nil
             }
             complaints += found ?? []
             try compareCopies(load)
             let done = own.count { $0.outcome == .done }
             let unknown = own.count { $0.outcome == .unknown }
-            say("\(load.name): \(done) done, \(own.count - done - unknown) refused, \(unknown) unknown")
+            printLine("\(load.name): \(done) done, \(own.count - done - unknown) refused, \(unknown) unknown")
         }
         complaints +=
             try scene.archive?.judgeRestore { session in
-                try loads.flatMap { try $0.judge(deeds[Substring($0.name)] ?? [], session) }
+                try loads.flatMap { try $0.judge(clientOperations[Substring($0.name)] ?? [], session) }
             } ?? []
         try admin?.judgeRestores()
         if scene.watch.reigns.isEmpty { complaints.append("the watch for two writers has never written") }
-        let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(herd))
-        growth.lines.forEach { say($0) }
+        let growth = Growth(from: firstGauges, to: try Gauge.ofPrograms(cluster))
+        growth.lines.forEach { printLine($0) }
         complaints += growth.complaints
-        if admin != nil { say(HealthJudge.summary(history.facts)) }
-        let view = try herd.primary().view()
-        say("term \(view.term), timeline \(view.timeline ?? 0); \(refusals) orders were refused")
+        if admin != nil { printLine(HealthJudge.summary(history.facts)) }
+        let view = try cluster.primary().view()
+        printLine("term \(view.term), timeline \(view.timeline ?? 0); \(refusals) orders were refused")
         try admin?.restoreWholeCluster()
     }
 
     /// Each member holds what the primary holds.
     private func compareCopies(_ load: any Load) throws {
-        func told(_ node: HerdNode) -> String? {
+        func told(_ node: ClusterNode) -> String? {
             (try? Session(node.database, within: .seconds(10)))
                 .flatMap { try? $0.value(load.fingerprint, within: .seconds(60)) }
         }
-        for node in scene.herd.nodes {
-            try scene.herd.until("\(node.name) holds the same \(load.name)", within: Scene.limit) {
+        for node in scene.cluster.nodes {
+            try scene.cluster.until("\(node.name) holds the same \(load.name)", within: Scene.limit) {
                 guard let own = told(node) else { return false }
-                return try told(scene.herd.primary()) == own
+                return try told(scene.cluster.primary()) == own
             }
         }
     }

@@ -24,7 +24,8 @@ extension Operation {
         Operation(name: "plain-copy", need: .repository) { admin in
             // The copy runs on the programs that the cluster began with.
             guard admin.hasBackup, admin.upgradedTo == nil else { return "there is no backup to copy" }
-            try admin.herd.primary().archiveFromPlainCopy(of: admin.herd, running: "create table copied ()")
+            try admin.cluster.primary().archiveFromPlainCopy(
+                of: admin.cluster, running: "create table copied ()")
             return "a copy archives a timeline of its own; \(admin.order(["switchover"]))"
         },
     ]
@@ -32,7 +33,7 @@ extension Operation {
     static let versions = [
         Operation(name: "minor-update", need: .twoMinors) { admin in
             if let major = admin.upgradedTo { return "there is none of PostgreSQL \(major)" }
-            let nodes = admin.chance(0.6) ? admin.herd.nodes : [admin.scene.victim()]
+            let nodes = admin.chance(0.6) ? admin.cluster.nodes : [admin.scene.victim()]
             // Where there is nothing left to update, the update is taken back.
             let minor: PostgresMinor = admin.updated.isSuperset(of: nodes.map(\.name)) ? .older : .newer
             for node in nodes {
@@ -63,7 +64,8 @@ extension Operation {
 extension Operator {
     func takeBackup(_ type: String) -> String {
         if !hasRepository {
-            let result = order(["backup", "configure", "--repository", herd.repository] + Herd.noSchedule)
+            let result = order(
+                ["backup", "configure", "--repository", cluster.repository] + Cluster.noSchedule)
             guard result.isDone else { return "\(result)" }
             hasRepository = true
         }
@@ -80,9 +82,9 @@ extension Operator {
         let (copy, began) = (try RestoredPostgres(beside: desk), history.now)
         let result = order(copy.words(to: "--latest"))
         if result.isDone {
-            let session = try Session(copy.door, within: .seconds(30))
-            let deeds = Rollback.survivors(of: history.deeds, after: rollbacks)
-            complaints += try InsertLoad().judge(deeds, restoredFrom: began, session)
+            let session = try Session(copy.endpoint, within: .seconds(30))
+            let clientOperations = Rollback.survivors(of: history.clientOperations, after: rollbacks)
+            complaints += try InsertLoad().judge(clientOperations, restoredFrom: began, session)
             try examine(session)
         }
         try copy.remove()
@@ -107,10 +109,10 @@ extension Operator {
 
     /// The archive stays slow until the mending, so a loss that follows meets a queue.
     fileprivate func slowArchiveDown() throws -> String {
-        let primary = try herd.primary()
+        let primary = try cluster.primary()
         let session = try Session(primary.database, within: .seconds(30))
-        try herd.machine.write("", to: scene.slowMark)
-        try herd.until("the metrics show WAL that has waited for 5 s", within: Scene.limit) {
+        try cluster.machine.write("", to: scene.slowMark)
+        try cluster.until("the metrics show WAL that has waited for 5 s", within: Scene.limit) {
             pause(.seconds(1))
             try session.run("select pg_logical_emit_message(true, 'slow', ''); select pg_switch_wal()")
             let metrics = try primary.get("/metrics").body
@@ -123,7 +125,9 @@ extension Operator {
     /// does not know the column option `pg_attver` of 15.20.
     private func takeMinorUpdateBack() throws {
         if updated.isEmpty { return }
-        for node in herd.nodes where updated.contains(node.name) { try node.installMinorUpdate(to: .older) }
+        for node in cluster.nodes where updated.contains(node.name) {
+            try node.installMinorUpdate(to: .older)
+        }
         updated = []
         _ = unannounced("the minor update is taken back")
         guard auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
@@ -136,7 +140,9 @@ extension Operator {
         let programs = try PostgresInstallation.installed(Operation.newMajor).bin
         let words = ["upgrade", "--to", String(Operation.newMajor), "--bin-directory", programs]
         // What `inside-postgres` has left may be a true obstacle.
-        if scene.hasMischief, let no = desk.answer(to: words + ["--dry-run"], within: Self.patience).refusal {
+        if scene.hasMisconfiguration,
+            let no = desk.answer(to: words + ["--dry-run"], within: Self.timeout).refusal
+        {
             return "the rehearsal has failed: \(no)"
         }
         var steps = hasRepository && chance(0.3) ? [try upgradeWithoutArchive(words)] : []
@@ -145,7 +151,7 @@ extension Operator {
         guard result.isDone else { return (steps + ["\(result)"]).joined(separator: "; ") }
         hasBackup = false
         restorable.end(at: began)
-        errands.append(Errand(words: ["upgrade", ending, "--yes"], whenDone: whenDone))
+        pendingCommands.append(PendingCommand(words: ["upgrade", ending, "--yes"], whenDone: whenDone))
         steps.append("\(result)")
         if hasRepository, chance(0.6) { steps.append(takeBackup("full")) }
         if ending == "rollback" {
@@ -157,9 +163,9 @@ extension Operator {
     }
 
     private func upgradeWithoutArchive(_ words: [String]) throws -> String {
-        try Tool.run(["chmod", "0", herd.repository])
-        let refusal = desk.answer(to: words + ["--yes"], within: Self.patience).refusal
-        try Tool.run(["chmod", "750", herd.repository])
+        try Tool.run(["chmod", "0", cluster.repository])
+        let refusal = desk.answer(to: words + ["--yes"], within: Self.timeout).refusal
+        try Tool.run(["chmod", "750", cluster.repository])
         guard refusal != nil else { throw LabError("an upgrade went on while no WAL was archived") }
         _ = unannounced("the repository was closed")
         try insist(on: words + ["--dry-run"])
@@ -168,17 +174,17 @@ extension Operator {
 
     /// Sets what only the new version knows while the reserve is away, and asks for the rollback.
     private func outgrowTheReserve() throws -> String {
-        guard let name = try herd.primary().view().upgrade?.reserve else { return "there is no reserve" }
-        let reserve = try herd.node(name)
-        desk = draw(herd.others(than: reserve))
+        guard let name = try cluster.primary().view().upgrade?.reserve else { return "there is no reserve" }
+        let reserve = try cluster.node(name)
+        desk = draw(cluster.others(than: reserve))
         try reserve.losePower()
         let result = order(["config", "set", "transaction_timeout=1h"])
         try reserve.returnPower()
         _ = unannounced("\(name) was away")
         guard result.isDone else { return "\(result)" }
-        errands.append(Errand(words: ["config", "reset", "transaction_timeout"]))
-        try herd.until("the rollback is refused for that setting", within: Scene.limit) {
-            let answer = desk.answer(to: ["upgrade", "rollback", "--yes"], within: Self.patience)
+        pendingCommands.append(PendingCommand(words: ["config", "reset", "transaction_timeout"]))
+        try cluster.until("the rollback is refused for that setting", within: Scene.limit) {
+            let answer = desk.answer(to: ["upgrade", "rollback", "--yes"], within: Self.timeout)
             guard let refusal = answer.refusal else { throw LabError("the rollback was not refused") }
             return refusal.contains("transaction_timeout")
         }

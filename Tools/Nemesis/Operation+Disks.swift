@@ -17,7 +17,7 @@ extension Operator {
     private static let limitPercent: UInt64 = 95
 
     /// What a node may still write before it reaches a percentage of its disk.
-    private func room(of node: HerdNode, below percent: UInt64) throws -> Int {
+    private func room(of node: ClusterNode, below percent: UInt64) throws -> Int {
         let space = try Files.space(at: node.ownVolume)
         return Int((space.used + space.free) / 100 * percent) - Int(space.used)
     }
@@ -34,7 +34,7 @@ extension Operator {
         let restore = ["restore", "--latest", "--directory", desk.volume + "/copy", "--port", "6542"]
         steps += [["backup", "verify", "--node", desk.name], restore].map { "\(order($0))" }
         if Files.exists(copy + "/postmaster.pid") {
-            try Tool.run(herd.machine.asPostgres + [programs + "/pg_ctl", "stop", "-mi", "-D", copy])
+            try Tool.run(cluster.machine.asPostgres + [programs + "/pg_ctl", "stop", "-mi", "-D", copy])
         }
         try Tool.run(["rm", "-rf", copy])
         // The cluster's own WAL may have taken the room.
@@ -49,13 +49,13 @@ extension Operator {
 
     /// A standby fills with its own files and stops at a bulk load, which the operator then drops.
     fileprivate func fillStandby() throws -> String {
-        let primary = try herd.primary()
-        let standby = draw(herd.others(than: primary))
+        let primary = try cluster.primary()
+        let standby = draw(cluster.others(than: primary))
         try scene.requireReplaceable(standby)
         let filler = standby.ownVolume + "/data/base/1/999999"
         let taken = try room(of: standby, below: 100) - (1 << 20)
         // Its own writes may take the last bytes first.
-        _ = try Tool.attempt(herd.machine.asPostgres + ["fallocate", "--length=\(taken)", filler])
+        _ = try Tool.attempt(cluster.machine.asPostgres + ["fallocate", "--length=\(taken)", filler])
         let session = try Session(primary.database, within: .seconds(30))
         try session.run(
             """
@@ -64,7 +64,7 @@ extension Operator {
             """, within: Scene.limit)
         try session.run("drop table bulk", within: Scene.limit)
         // The wait for a clone doubles each time.
-        try herd.until("\(standby.name) is cloned", within: Self.patience) { !Files.exists(filler) }
+        try cluster.until("\(standby.name) is cloned", within: Self.timeout) { !Files.exists(filler) }
         return unannounced("\(standby.name) has filled its disk, and was cloned")
     }
 }

@@ -60,7 +60,7 @@ extension Operation {
             guard admin.hasOwnCertificate else { return try admin.useOwnCertificate() }
             if admin.chance(0.5) {
                 try admin.files.renewCertificate()
-                admin.herd.nodes.forEach(admin.files.reload)
+                admin.cluster.nodes.forEach(admin.files.reload)
                 return admin.unannounced("the certificate is renewed on every member")
             }
             let result = admin.order(["config", "reset"] + names(of: admin.files.certificateSettings))
@@ -71,9 +71,9 @@ extension Operation {
             let hasExpired = admin.chance(0.5)
             var bad = try admin.files.issue(days: hasExpired ? 0 : 20)
             if !hasExpired { bad.key = try admin.files.issue(days: 20).key }
-            let (path, good) = (admin.herd.directory + "/shared/bad", admin.files.certificateSettings)
-            try admin.herd.machine.write(bad.text, to: path + ".crt")
-            try admin.herd.machine.write(bad.key, to: path + ".key")
+            let (path, good) = (admin.cluster.directory + "/shared/bad", admin.files.certificateSettings)
+            try admin.cluster.machine.write(bad.text, to: path + ".crt")
+            try admin.cluster.machine.write(bad.key, to: path + ".key")
             let result = admin.order(
                 ["config", "set", "ssl_cert_file=\(path).crt", "ssl_key_file=\(path).key"],
                 undo: ["config"] + (admin.hasOwnCertificate ? ["set"] + good : ["reset"] + names(of: good)))
@@ -107,8 +107,8 @@ extension Operator {
 
     /// - Returns: the command that sets these rules.
     fileprivate func setting(rules: [String]) throws -> [String] {
-        let path = herd.directory + "/shared/rules.conf"
-        try herd.machine.write(rules.joined(separator: "\n") + "\n", to: path)
+        let path = cluster.directory + "/shared/rules.conf"
+        try cluster.machine.write(rules.joined(separator: "\n") + "\n", to: path)
         return ["access", "set", path]
     }
 
@@ -119,7 +119,8 @@ extension Operator {
         return "\(result)"
     }
 
-    fileprivate func spoilCertificate(_ what: String, _ spoil: (HerdNode) throws -> Void) throws -> String {
+    fileprivate func spoilCertificate(_ what: String, _ spoil: (ClusterNode) throws -> Void) throws -> String
+    {
         let node = scene.victim()
         let before = hasOwnCertificate ? "" : try useOwnCertificate() + "; "
         let text = "the certificate of \(scene.called(node)) \(what)"

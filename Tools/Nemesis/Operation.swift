@@ -62,7 +62,7 @@ struct Operation: Sendable {
                 return true
             }
             if !options.only.isEmpty { throw LabError("\(operation.name) can't be done here: \(remedy)") }
-            say("\(operation.name) is left out: \(remedy)")
+            printLine("\(operation.name) is left out: \(remedy)")
             return false
         }
     }
@@ -78,8 +78,8 @@ struct Operation: Sendable {
         },
         // The loads log in as that role, so it gets its password back at once.
         Operation(name: "rotate-operator-password") { admin in
-            let file = admin.herd.directory + "/shared/former.password"
-            try admin.herd.machine.write(admin.desk.entrance.password + "\n", to: file)
+            let file = admin.cluster.directory + "/shared/former.password"
+            try admin.cluster.machine.write(admin.desk.entrance.password + "\n", to: file)
             let result = admin.order(["password", "rotate", "operator"])
             admin.auditor.look(on: admin.desk)
             try admin.insist(on: ["password", "rotate", "operator", "--password-file", file])
@@ -89,7 +89,7 @@ struct Operation: Sendable {
 
     private static let members = [
         Operation(name: "replace-member") { admin in
-            let (node, isRemoved) = (admin.draw(admin.herd.others(than: admin.desk)), admin.chance(0.4))
+            let (node, isRemoved) = (admin.draw(admin.cluster.others(than: admin.desk)), admin.chance(0.4))
             var steps: [Operator.Result] = []
             if admin.scene.primary === node { steps.append(admin.order(["switchover"])) }
             if isRemoved { steps.append(admin.order(["member", "remove", node.name])) }
@@ -101,13 +101,13 @@ struct Operation: Sendable {
             return (said + [text]).joined(separator: "; ")
         },
         Operation(name: "reinit") { admin in
-            let node = admin.draw(admin.herd.others(than: try admin.herd.primary()))
+            let node = admin.draw(admin.cluster.others(than: try admin.cluster.primary()))
             try admin.scene.requireReplaceable(node)
             return "\(admin.order(["reinit", node.name]))"
         },
         Operation(name: "rolling-restart", mayFollow: true) { "\($0.order(["restart", "--rolling"]))" },
         Operation(name: "replace-agent", mayFollow: true) { try $0.replaceAgents(of: [$0.scene.victim()]) },
-        Operation(name: "replace-agents", mayFollow: true) { try $0.replaceAgents(of: $0.herd.nodes) },
+        Operation(name: "replace-agents", mayFollow: true) { try $0.replaceAgents(of: $0.cluster.nodes) },
     ]
 
     private static let quietFaults = [
@@ -134,12 +134,12 @@ struct Operation: Sendable {
 
 extension Operator {
     /// As the package does it, and looks at the cluster meanwhile.
-    fileprivate func replaceAgents(of nodes: [HerdNode]) throws -> String {
-        func starts(_ node: HerdNode) -> Int { node.log().ranges(of: " runs node=").count }
+    fileprivate func replaceAgents(of nodes: [ClusterNode]) throws -> String {
+        func starts(_ node: ClusterNode) -> Int { node.log().ranges(of: " runs node=").count }
         let before = nodes.map(starts)
         let text = "SIGUSR2 replaces the agent of \(nodes.map(\.name).joined(separator: ", "))"
         for node in nodes { try node.signalAgent(SIGUSR2) }
-        try herd.until("the new agents run", within: Scene.limit) {
+        try cluster.until("the new agents run", within: Scene.limit) {
             auditor.look(on: desk)
             return zip(nodes, before).allSatisfy { starts($0) > $1 }
         }

@@ -4,21 +4,21 @@ internal import Lab
 /// The person who runs the cluster: gives commands, edits files, and takes back what was a mistake.
 final class Operator {
     /// What is left to do when everything is mended.
-    struct Errand {
+    struct PendingCommand {
         var words: [String]
         var whenDone: () -> Void = {}
     }
 
     /// Of one command: a rolling restart, a backup or an upgrade.
-    static let patience = Duration.seconds(300)
+    static let timeout = Duration.seconds(300)
 
     let scene: Scene
     let files: MemberFiles
     let history: History
     let auditor: Auditor
     /// Where the commands of the operation at hand are given.
-    var desk: HerdNode
-    var errands: [Errand] = []
+    var desk: ClusterNode
+    var pendingCommands: [PendingCommand] = []
     /// What the existing judges found in restored copies.
     var complaints: [String] = []
     var rollbacks: [Rollback] = []
@@ -33,7 +33,7 @@ final class Operator {
     private(set) var hasOwnCertificate = false
     private let rootCertificate: String
 
-    var herd: Herd { scene.herd }
+    var cluster: Cluster { scene.cluster }
 
     /// The programs of the version that the data has now.
     var programs: String {
@@ -42,8 +42,8 @@ final class Operator {
 
     init(_ scene: Scene, _ files: MemberFiles, _ history: History) {
         (self.scene, self.files, self.history) = (scene, files, history)
-        desk = scene.herd.nodes[0]
-        rootCertificate = scene.herd.directory + "/shared/root.crt"
+        desk = scene.cluster.nodes[0]
+        rootCertificate = scene.cluster.directory + "/shared/root.crt"
         auditor = Auditor(scene, history, rootCertificate: rootCertificate)
     }
 
@@ -53,13 +53,13 @@ final class Operator {
     }
 
     func perform(_ operation: Operation, seed: UInt64) throws {
-        scene.beginStrike(seed: seed)
-        desk = draw(herd.nodes)
+        scene.beginFault(seed: seed)
+        desk = draw(cluster.nodes)
         let at = history.now
         do {
             let text = try operation.act(self)
             history.note(Operation.Record(operation: operation.name, at: at, what: text))
-            say("\(Duration.microseconds(at).forPeople)  \(operation.name): \(text)")
+            printLine("\(Duration.microseconds(at).forPeople)  \(operation.name): \(text)")
         } catch {
             throw LabError("\(operation.name): \(error)")
         }
@@ -91,15 +91,15 @@ final class Operator {
     func order(_ words: [String], undo: [String]? = nil) -> Result {
         let end = Moment.current + .seconds(45)
         var order = Fact.Order(words: words.joined(separator: " "), at: history.now, isBad: undo != nil)
-        var answer = desk.answer(to: words, within: Self.patience)
+        var answer = desk.answer(to: words, within: Self.timeout)
         while answer.status == 69 || answer.status == 75, .current < end {
             pause(.seconds(1))
-            answer = desk.answer(to: words, within: Self.patience)
+            answer = desk.answer(to: words, within: Self.timeout)
         }
         order.refusal = answer.refusal
         if let undo, answer.refusal == nil {
-            errands.append(Errand(words: undo))
-            order.isGreenAfterwards = auditor.objection(of: desk) == nil
+            pendingCommands.append(PendingCommand(words: undo))
+            order.isGreenAfterwards = auditor.refusal(of: desk) == nil
         }
         history.note(.order(order))
         let text = "matriarch \(order.words)" + (answer.refusal.map { ": refused: \($0)" } ?? "")
@@ -111,7 +111,7 @@ final class Operator {
     func insist(on words: [String]) throws -> String {
         let end = Moment.current + Scene.limit
         while true {
-            let answer = desk.answer(to: words, within: Self.patience)
+            let answer = desk.answer(to: words, within: Self.timeout)
             guard let refusal = answer.refusal else { return answer.output }
             if .current > end {
                 throw LabError("matriarch \(words.joined(separator: " ")) is refused for good: \(refusal)")
@@ -120,17 +120,17 @@ final class Operator {
         }
     }
 
-    func runErrands() throws {
-        while let remedy = scene.mischiefRemedies.popLast() {
+    func runPendingCommands() throws {
+        while let remedy = scene.misconfigurationRemedies.popLast() {
             // The cluster may still be on its way back from a loss.
-            try herd.until("the primary takes: \(remedy)", within: Scene.limit) {
+            try cluster.until("the primary takes: \(remedy)", within: Scene.limit) {
                 (try? Session(desk.entrance, within: .seconds(10)).run(remedy)) != nil
             }
         }
-        while let errand = errands.popLast() {
-            try insist(on: errand.words)
-            errand.whenDone()
-            say("           matriarch \(errand.words.joined(separator: " "))")
+        while let command = pendingCommands.popLast() {
+            try insist(on: command.words)
+            command.whenDone()
+            printLine("           matriarch \(command.words.joined(separator: " "))")
         }
     }
 
@@ -138,13 +138,13 @@ final class Operator {
 
     /// Gives clients the agents' certificate authority, as the manual says.
     func trustTheAgents() throws {
-        try herd.machine.write(try insist(on: ["certificate", "authority"]), to: rootCertificate)
+        try cluster.machine.write(try insist(on: ["certificate", "authority"]), to: rootCertificate)
         hasOwnCertificate = false
     }
 
     /// Gives clients the operator's certificate authority, and no other.
     func trustOwnAuthority() throws {
-        try herd.machine.write(try files.authority(), to: rootCertificate)
+        try cluster.machine.write(try files.authority(), to: rootCertificate)
         hasOwnCertificate = true
     }
 }

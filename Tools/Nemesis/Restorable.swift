@@ -32,17 +32,18 @@ extension Operator {
         if spans.isEmpty { return }
         for turn in 0..<Self.moments {
             let moment = Int.random(in: spans[turn % spans.count], using: &scene.random)
-            let node = draw(herd.nodes)
+            let node = draw(cluster.nodes)
             let copy = try RestoredPostgres(beside: node)
             let words = copy.words(to: "--to-time", history.clockTime(at: moment))
             if let refusal = node.answer(to: words, within: .seconds(1800)).refusal {
                 complaints.append("NOT RESTORED: \(words.joined(separator: " ")): \(refusal)")
             } else {
-                let deeds = Rollback.survivors(
-                    of: history.deeds, after: rollbacks.filter { $0.ended < moment })
-                let session = try Session(copy.door, within: .seconds(30))
-                complaints += try InsertLoad().judge(deeds, restoredTo: moment, session)
-                say("restored to \(Duration.microseconds(moment).forPeople) of the run, on \(node.name)")
+                let clientOperations = Rollback.survivors(
+                    of: history.clientOperations, after: rollbacks.filter { $0.ended < moment })
+                let session = try Session(copy.endpoint, within: .seconds(30))
+                complaints += try InsertLoad().judge(clientOperations, restoredTo: moment, session)
+                printLine(
+                    "restored to \(Duration.microseconds(moment).forPeople) of the run, on \(node.name)")
             }
             try copy.remove()
         }

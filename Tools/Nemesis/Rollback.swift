@@ -8,9 +8,13 @@ struct Rollback: Sendable {
 
     /// - Returns: the deeds without those that a discarded version has answered. The judges then demand all
     ///   that the old version has acknowledged, and take anything that is left of the new one for invented.
-    static func survivors(of deeds: [Deed], after rollbacks: [Rollback]) -> [Deed] {
-        deeds.filter { deed in
-            !rollbacks.contains { deed.major == $0.major && ($0.began...$0.ended).contains(deed.sent) }
+    static func survivors(of clientOperations: [ClientOperation], after rollbacks: [Rollback])
+        -> [ClientOperation]
+    {
+        clientOperations.filter { operation in
+            !rollbacks.contains {
+                operation.major == $0.major && ($0.began...$0.ended).contains(operation.sent)
+            }
         }
     }
 }

@@ -4,23 +4,23 @@ internal import Glibc
 internal import Lab
 internal import Platform
 
-/// The herd and all that can be broken of it. `mend` puts everything right, whatever it was.
+/// The cluster and all that can be broken of it. `mend` puts everything right, whatever it was.
 final class Scene {
     static let limit: Duration = .seconds(120)
-    let herd: Herd
+    let cluster: Cluster
     let watch: SingleWriterWatch
     /// Nil in a run without backups.
     let archive: Archive?
     /// Nil in a run without an operator.
     let files: MemberFiles?
-    /// Whether anything of `Mischief.all` was done.
-    var hasMischief = false
+    /// Whether anything of `Misconfiguration.all` was done.
+    var hasMisconfiguration = false
     /// What an operator has yet to type for it.
-    var mischiefRemedies: [String] = []
+    var misconfigurationRemedies: [String] = []
     /// For the strike at hand.
     var random = SeededRandom(seed: 0)
     /// Whom it has drawn, the victim first.
-    private(set) var drawn: [HerdNode] = []
+    private(set) var drawn: [ClusterNode] = []
     /// Of each node, with its data and its state. Without loop devices there are none, and disks are left
     /// alone.
     private let disks: [String: HangingDisk]
@@ -29,34 +29,34 @@ final class Scene {
     /// Whose memory is gone since all were whole: of a second one only people could know what went with it.
     private var forgetful: String?
 
-    /// - Parameter operations: those that the herd must be made for; nil in a run without an operator.
+    /// - Parameter operations: those that the cluster must be made for; nil in a run without an operator.
     init(nodes: Int, archives: Bool = false, operations: [Operation]? = nil) throws {
         let settings = ["lease_duration": "2s"]
         let needs = (operations ?? []).map(\.need)
-        var options = Herd.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
+        var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
         // Mischief is done to the database postgres.
         options.database = "app"
         options.ownPostgres = needs.contains(.twoMinors)
-        herd = try Herd(options)
-        archive = archives ? Archive(herd: herd) : nil
-        disks = try HangingDisk.isPossible ? Scene.makeDisks(herd) : [:]
-        files = operations == nil ? nil : try MemberFiles(herd, hasDisks: !disks.isEmpty)
-        watch = SingleWriterWatch(at: herd.databaseDoors, isLocal: true)
+        cluster = try Cluster(options)
+        archive = archives ? Archive(cluster: cluster) : nil
+        disks = try HangingDisk.isPossible ? Scene.makeDisks(cluster) : [:]
+        files = operations == nil ? nil : try MemberFiles(cluster, hasDisks: !disks.isEmpty)
+        watch = SingleWriterWatch(at: cluster.databaseEndpoints, isLocal: true)
         if needs.contains(.newerMajor) || needs.contains(.repository) {
-            try herd.wrapPgBackRest(
-                Machine.newestPgBackRest ?? herd.machine.pgBackRest,
+            try cluster.wrapPgBackRest(
+                Machine.newestPgBackRest ?? cluster.machine.pgBackRest,
                 in: "case \"$*\" in *pg_wal/*) test -e \(slowMark) && sleep 8 ;; esac")
         }
-        for node in herd.nodes.dropFirst() where operations != nil && hasDisks {
+        for node in cluster.nodes.dropFirst() where operations != nil && hasDisks {
             try node.configure(["wal_directory": node.volume + "/wal"])
         }
         // So that this cable can be made long while it is in use.
-        try herd.moveAway([herd.nodes[nodes - 1]], by: .zero)
+        try cluster.moveAway([cluster.nodes[nodes - 1]], by: .zero)
     }
 
     /// With room for all the WAL that members keep for one that is away.
-    private static func makeDisks(_ herd: Herd) throws -> [String: HangingDisk] {
-        try herd.nodes.reduce(into: [:]) { disks, node in
+    private static func makeDisks(_ cluster: Cluster) throws -> [String: HangingDisk] {
+        try cluster.nodes.reduce(into: [:]) { disks, node in
             disks[node.name] = try HangingDisk(at: node.ownVolume, megabytes: 4000)
             try node.makeDirectory(onVolume: "state")
             try node.configure([
@@ -68,36 +68,36 @@ final class Scene {
     var hasDisks: Bool { !disks.isEmpty }
 
     /// While this file exists, each push to the archive takes eight seconds more.
-    var slowMark: String { herd.directory + "/slow-archive" }
+    var slowMark: String { cluster.directory + "/slow-archive" }
 
-    func beginStrike(seed: UInt64) { (random, drawn) = (SeededRandom(seed: seed), []) }
+    func beginFault(seed: UInt64) { (random, drawn) = (SeededRandom(seed: seed), []) }
 
     /// The primary most of the time: there is most to break.
-    func victim() -> HerdNode {
+    func victim() -> ClusterNode {
         if random.chance(0.6), let primary { drawn = [primary] } else { drawn = [shuffled()[0]] }
         return drawn[0]
     }
 
-    func shuffled(without spared: HerdNode? = nil) -> [HerdNode] {
-        drawn = herd.nodes.filter { $0.name != spared?.name }.shuffled(using: &random)
+    func shuffled(without spared: ClusterNode? = nil) -> [ClusterNode] {
+        drawn = cluster.nodes.filter { $0.name != spared?.name }.shuffled(using: &random)
         return drawn
     }
 
-    var primary: HerdNode? {
-        let names = herd.nodes.compactMap { node in
+    var primary: ClusterNode? {
+        let names = cluster.nodes.compactMap { node in
             (try? node.view()).flatMap { $0.writable ? $0.primary : nil }
         }
-        return names.first.flatMap { try? herd.node($0) }
+        return names.first.flatMap { try? cluster.node($0) }
     }
 
-    func called(_ node: HerdNode) -> String {
+    func called(_ node: ClusterNode) -> String {
         node.name + (node.name == primary?.name ? ", the primary," : "")
     }
 
     // MARK: Machines and disks
 
     /// What was not synced is lost with it.
-    func losePower(of node: HerdNode) throws {
+    func losePower(of node: ClusterNode) throws {
         letDiskGoOn(of: node)
         try disks[node.name]?.losePower()
         try node.losePower()
@@ -105,12 +105,12 @@ final class Scene {
         fullDisks.remove(node.name)
     }
 
-    func requireReplaceable(_ node: HerdNode) throws {
+    func requireReplaceable(_ node: ClusterNode) throws {
         if let forgetful, forgetful != node.name { throw LabError("\(forgetful) was lost already") }
     }
 
     /// A new machine of the same name and address, perhaps with the old one's data.
-    func replace(_ node: HerdNode, keepingData: Bool = false) throws {
+    func replace(_ node: ClusterNode, keepingData: Bool = false) throws {
         try requireReplaceable(node)
         forgetful = node.name
         try losePower(of: node)
@@ -123,7 +123,7 @@ final class Scene {
         }
         if hasDisks { try node.makeDirectory(onVolume: "state") } else { try node.eraseEverything() }
         if let files {
-            let others = herd.others(than: node)
+            let others = cluster.others(than: node)
             let primary = primary
             try files.provide(node, from: others.first { $0 === primary } ?? others[0])
         }
@@ -131,16 +131,16 @@ final class Scene {
         try disks[node.name]?.flush()
     }
 
-    func hangDisk(of node: HerdNode) throws {
+    func hangDisk(of node: ClusterNode) throws {
         letDiskGoOn(of: node)
         try disks[node.name]?.hang()
     }
 
     /// Nobody who waits for a disk can be killed. One that does not hang can't be let go on.
-    func letDiskGoOn(of node: HerdNode) { try? disks[node.name]?.goOn() }
+    func letDiskGoOn(of node: ClusterNode) { try? disks[node.name]?.goOn() }
 
     /// Old WAL files are used again for a while, so somebody has to write.
-    func fillDisk(of node: HerdNode) throws {
+    func fillDisk(of node: ClusterNode) throws {
         letDiskGoOn(of: node)
         guard let disk = disks[node.name], fullDisks.insert(node.name).inserted else { return }
         try disk.fill(leaving: 1 << 10)
@@ -151,12 +151,12 @@ final class Scene {
         }
     }
 
-    func makeStateReadOnly(of node: HerdNode) throws {
+    func makeStateReadOnly(of node: ClusterNode) throws {
         guard readOnly.insert(node.name).inserted else { return }
         try setState(of: node, isReadOnly: true)
     }
 
-    private func setState(of node: HerdNode, isReadOnly: Bool) throws {
+    private func setState(of node: ClusterNode, isReadOnly: Bool) throws {
         let directory = hasDisks ? node.ownVolume + "/state" : node.stateDirectory
         for slot in ["state.a", "state.b"] {
             // One that was lost meanwhile has none.
@@ -170,17 +170,17 @@ final class Scene {
     @discardableResult
     func becomeWhole() throws -> ClusterView {
         // Asked more often, the agents take the processor from the member that is on its way back.
-        let view = try herd.until(herd.bearsALoss, within: Scene.limit, every: .milliseconds(250))
+        let view = try cluster.until(cluster.bearsALoss, within: Scene.limit, every: .milliseconds(250))
         forgetful = nil
         return view
     }
 
     /// Cables, disks, the repository, members' files, stopped and dead programs, a pause.
     func mend() throws {
-        try herd.network?.stretchCable(to: .zero)
+        try cluster.network?.stretchCable(to: .zero)
         try archive?.mend()
         if Files.exists(slowMark) { try Files.removeDurably(slowMark) }
-        for node in herd.nodes {
+        for node in cluster.nodes {
             letDiskGoOn(of: node)
             if fullDisks.remove(node.name) != nil { try disks[node.name]?.makeRoom() }
             if readOnly.remove(node.name) != nil { try setState(of: node, isReadOnly: false) }
@@ -188,15 +188,15 @@ final class Scene {
             node.signalEverything(SIGCONT)
         }
         try files?.mend()
-        for node in herd.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
-        try herd.until("nobody is paused", within: Scene.limit) {
+        for node in cluster.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
+        try cluster.until("nobody is paused", within: Scene.limit) {
             // Who has just started does not answer yet.
-            let told = herd.nodes.map { ($0, try? $0.get("/status").body) }
+            let told = cluster.nodes.map { ($0, try? $0.get("/status").body) }
             guard let node = told.first(where: { $0.1?.contains("\"paused\":true") == true })?.0 else {
                 return told.contains { $0.1 != nil }
             }
             return (try? node.command("resume").status) == 0
         }
-        for node in herd.nodes { watch.overlook(node.name, false) }
+        for node in cluster.nodes { watch.overlook(node.name, false) }
     }
 }

@@ -8,36 +8,36 @@ public struct Soak {
     private static let roundsBetweenReadings = 20
 
     /// Each takes the role from the primary. They take turns.
-    private static let faults: [(name: String, strike: @Sendable (HerdNode) throws -> Void)] = [
+    private static let faults: [(name: String, inflict: @Sendable (ClusterNode) throws -> Void)] = [
         ("is cut off", { try $0.cut(.everything) }),
         ("loses its postmaster", { try $0.kill(.postmaster) }),
     ]
 
-    private let herd: Herd
+    private let cluster: Cluster
     private let rounds: Int
 
     public init(minutes: Double) throws {
         rounds = Int(minutes.rounded(.up))
-        herd = try Herd(Herd.Options(placement: .namespaces))
+        cluster = try Cluster(Cluster.Options(placement: .namespaces))
     }
 
     /// - Returns: what was wrong; nothing when all is well.
     public func run() throws -> [String] {
-        try herd.start()
-        try herd.until(herd.bearsALoss, within: Scene.limit)
-        try PgBench.prepare(try herd.primary().entrance, scale: 1)
+        try cluster.start()
+        try cluster.until(cluster.bearsALoss, within: Scene.limit)
+        try PgBench.prepare(try cluster.primary().entrance, scale: 1)
         var complaints = try failOverAgainAndAgain()
-        if try !SteadyLoad.booksBalance(at: herd.primary().entrance) {
+        if try !SteadyLoad.booksBalance(at: cluster.primary().entrance) {
             complaints.append("pgbench's balances don't add up")
         }
-        for complaint in complaints { say("WRONG: \(complaint)") }
-        if !complaints.isEmpty { say("logs of the nodes: \(try herd.keepLogs())") }
-        try herd.destroy()
+        for complaint in complaints { printLine("WRONG: \(complaint)") }
+        if !complaints.isEmpty { printLine("logs of the nodes: \(try cluster.keepLogs())") }
+        try cluster.destroy()
         return complaints
     }
 
     private func failOverAgainAndAgain() throws -> [String] {
-        let load = try SteadyLoad(through: herd.entrances)
+        let load = try SteadyLoad(through: cluster.entrances)
         defer { load.stop() }
         let first = try gauges()
         var growth = Growth(from: first, to: first)
@@ -47,7 +47,7 @@ public struct Soak {
             try failOver(number)
             guard number == rounds || number.isMultiple(of: Self.roundsBetweenReadings) else { continue }
             growth = Growth(from: first, to: try gauges())
-            growth.lines.forEach { say("  \($0)") }
+            growth.lines.forEach { printLine("  \($0)") }
         }
         return growth.complaints + growth.replaced.map { "\($0) did not run all the time" }
     }
@@ -55,27 +55,28 @@ public struct Soak {
     private func failOver(_ number: Int) throws {
         try untilWritesGoOn()
         let fault = Self.faults[number % Self.faults.count]
-        let old = try herd.primary()
+        let old = try cluster.primary()
         let timeline = try old.view().timeline ?? 0
-        try fault.strike(old)
+        try fault.inflict(old)
         let isOver = Condition("a new timeline takes writes") { $0.writable && $0.timeline ?? 0 > timeline }
-        let view = try herd.until(isOver, seenBy: herd.others(than: old), within: Scene.limit)
+        let view = try cluster.until(isOver, seenBy: cluster.others(than: old), within: Scene.limit)
         try old.heal()
-        try herd.until(herd.bearsALoss, within: Scene.limit)
+        try cluster.until(cluster.bearsALoss, within: Scene.limit)
         let count = try untilWritesGoOn()
-        say("\(number): \(old.name) \(fault.name), \(view.primary ?? "") leads; \(count) transactions so far")
+        printLine(
+            "\(number): \(old.name) \(fault.name), \(view.primary ?? "") leads; \(count) transactions so far")
     }
 
     /// - Returns: how many transactions there have been.
     @discardableResult
     private func untilWritesGoOn() throws -> Int {
         var counts: [Int] = []
-        try herd.until("pgbench writes", within: Scene.limit) {
-            if let count = try? SteadyLoad.count(at: herd.primary().entrance) { counts.append(count) }
+        try cluster.until("pgbench writes", within: Scene.limit) {
+            if let count = try? SteadyLoad.count(at: cluster.primary().entrance) { counts.append(count) }
             return counts.first != counts.last
         }
         return counts.last ?? 0
     }
 
-    private func gauges() throws -> [Gauge] { try Gauge.ofPrograms(herd) + Gauge.ofDisks(herd) }
+    private func gauges() throws -> [Gauge] { try Gauge.ofPrograms(cluster) + Gauge.ofDisks(cluster) }
 }

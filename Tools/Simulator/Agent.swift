@@ -35,7 +35,7 @@ final class Agent {
     private static let roomForWAL: UInt64 = 10 << 30
 
     /// How long the guard's answer may take before the agent takes it for lost.
-    private var guardPatience: Duration { world.options.timings.demoteMargin }
+    private var guardTimeout: Duration { world.options.timings.demoteMargin }
     /// One way over the guard's socket; always the same, as a socket keeps order.
     static let guardDelay = Duration.microseconds(150)
     static let pollInterval = Duration.seconds(1)
@@ -270,7 +270,7 @@ final class Agent {
                 feed(.guardReported(report))
             }
         }
-        world.schedule.add(after: guardPatience, for: process) { [self] in
+        world.schedule.add(after: guardTimeout, for: process) { [self] in
             guard answered < number else { return }
             if guardian.process.isAlive, guardian.process.isPaused {
                 endMuteGuard()

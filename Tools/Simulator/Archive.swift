@@ -70,7 +70,7 @@ extension PostgresModel {
     }
 
     /// Moves the hold, and then recycles all that nothing keeps, as the harshest checkpoint would.
-    func tend(_ hold: ArchiveHold?) {
+    func maintain(_ hold: ArchiveHold?) {
         guard world.options.archives, server != nil, let log = directory?.log, var files = directory?.files
         else { return }
         let current = world.archive.number(of: world.wal.whole(log).end)

@@ -27,10 +27,10 @@ extension Faults {
             world.ask(command, of: asked)
         case .reinitialize: world.ask(.reinitialize(victim.id), of: asked)
         case .restartPostgres: world.ask(.restartPostgres(victim.id), of: asked)
-        case .pauseHerd:
+        case .pauseCluster:
             let length = random.chance(0.5) ? spell().milliseconds : nil
             world.ask(.pause(milliseconds: length, until: nil), of: asked)
-            later(spell()) { [self] in resumeHerd() }
+            later(spell()) { [self] in resumeCluster() }
         case .switchoverToSpare: switchoverToSpare(asked)
         case .forceFailover:
             let target = random.chance(0.5) ? victim.id : nil
@@ -132,10 +132,10 @@ extension Faults {
     }
 
     /// Asks everybody until somebody has done it.
-    func resumeHerd() {
+    func resumeCluster() {
         guard world.newestCommitted?.document.pause != nil else { return }
         for machine in world.machines where machine.agent.process.isAlive { world.ask(.resume, of: machine) }
-        later(.seconds(2)) { [self] in resumeHerd() }
+        later(.seconds(2)) { [self] in resumeCluster() }
     }
 
     /// Now and then somebody looks who was removed as dead and is up again.
@@ -154,8 +154,8 @@ extension Faults {
         machine.replace()
     }
 
-    /// Its state or its address may change, and the herd can still go on: everything is well, it is not the
-    /// primary, and without it the voters have a majority.
+    /// Its state or its address may change, and the cluster can still go on: everything is well, it is not
+    /// the primary, and without it the voters have a majority.
     private func canBeSpared(_ machine: Machine) -> Bool {
         guard Settled.complaint(in: world) == nil, let document = world.newestCommitted?.document,
             document.primary?.member != machine.id, document.switchover == nil, document.loan == nil,

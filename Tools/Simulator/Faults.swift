@@ -79,7 +79,7 @@ final class Faults {
         case .isolate, .cutOneWay, .cutPair, .halve, .cutReplication, .storm, .swell: bringToNetwork(fault)
         case .switchover, .signal, .stop, .join: ask(fault)
         case .removeMember, .changeVote, .replaceMachine, .moveMachine, .reinitialize, .restartPostgres,
-            .pauseHerd, .switchoverToSpare, .forceFailover, .forceQuorum, .moveRegion, .changeSettings:
+            .pauseCluster, .switchoverToSpare, .forceFailover, .forceQuorum, .moveRegion, .changeSettings:
             changeMembers(fault)
         case .changeSecurity: changeSecurity()
         case .upgrade: upgrade()
@@ -294,6 +294,6 @@ final class Faults {
         world.network.heal()
         world.clients.calm()
         for machine in world.machines { machine.mend() }
-        resumeHerd()
+        resumeCluster()
     }
 }

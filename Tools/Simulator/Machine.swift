@@ -166,7 +166,7 @@ final class Machine {
 
     private var processes: [Process] { [hardware, guardian.process, postgres.postmaster, agent.process] }
 
-    /// It comes with a database that has nothing to do with the herd's.
+    /// It comes with a database that has nothing to do with the cluster's.
     private(set) var isForeign = false
 
     func bringForeignData() {
@@ -229,7 +229,7 @@ final class Machine {
         }
     }
 
-    /// People mend `peers` where it names an address that is gone; who seeks the herd is started anew.
+    /// People mend `peers` where it names an address that is gone; who seeks the cluster is started anew.
     func learnSeed(_ former: String, isNow address: String) {
         for index in settings.seeds.indices where settings.seeds[index].host == former {
             settings.seeds[index].host = address

@@ -10,7 +10,7 @@ final class Letter {
     var body: Envelope.Body { envelope.body }
 }
 
-/// What can be seen of the herd from outside, as it happens.
+/// What can be seen of the cluster from outside, as it happens.
 enum Observation {
     case sent(Machine, Letter, to: Machine)
     case delivered(Machine, Letter, from: Machine)
@@ -69,7 +69,7 @@ extension Observation {
     }
 }
 
-/// Judges the herd from outside. It knows the rules, not the code that follows them.
+/// Judges the cluster from outside. It knows the rules, not the code that follows them.
 protocol Checker {
     /// The invariants, as docs/internals/invariants.md lists them, and a few words.
     var name: String { get }
@@ -92,7 +92,7 @@ public struct Violation: Hashable, Sendable, CustomStringConvertible {
 enum Checkers {
     static func all() -> [any Checker] {
         [
-            LeaderChecker(), RegisterChecker(), DurableChecker(), SingleWriterChecker(), DoorChecker(),
+            LeaderChecker(), RegisterChecker(), DurableChecker(), SingleWriterChecker(), RouteChecker(),
             GuardChecker(), HistoryChecker(), PromotionChecker(), FreezeChecker(), OrderChecker(),
             VoteChecker(),
             LeaseChecker(), FoundingChecker(), ConductChecker(), PauseChecker(), DurabilityChecker(),

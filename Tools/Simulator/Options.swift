@@ -1,7 +1,7 @@
 public import Consensus
 public import Supervision
 
-/// What a world is like: the herd's settings and the kinds of trouble, all of it drawn from the seed in a
+/// What a world is like: the cluster's settings and the kinds of trouble, all of it drawn from the seed in a
 /// swarm.
 public struct Options: Hashable, Sendable {
     public struct Weather: Hashable, Sendable {
@@ -28,7 +28,7 @@ public struct Options: Hashable, Sendable {
         case stallDisk, swell
         case switchover, signal, stop, join
         case removeMember, changeVote, replaceMachine, moveMachine
-        case reinitialize, restartPostgres, pauseHerd
+        case reinitialize, restartPostgres, pauseCluster
         case putBack
         case switchoverToSpare
         case hangPostmaster, hangStorage, fillDisk

@@ -86,9 +86,9 @@ final class OrderLane {
         case .checkpoint: checkpoint(done)
         case .upgrade(let plan): upgrade(plan, job, done)
         case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
-        case .tendSlots(let care):
+        case .maintainSlots(let care):
             after(.milliseconds(2)) { [self] in
-                postgres.tend(care.archiveHold)
+                postgres.maintain(care.archiveHold)
                 done(.done)
             }
         case .archive(let plan):

@@ -45,7 +45,7 @@ extension Faults {
     }
 }
 
-extension Herd {
+extension Cluster {
     /// Needs `Options.provesReadiness`.
     public func makeUnready(_ member: MemberID, by kind: Unreadiness) {
         machine(member).unreadiness.append(kind)

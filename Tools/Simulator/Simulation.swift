@@ -4,7 +4,7 @@ import Consensus
 public struct Simulation: Hashable, Sendable {
     public var seed: UInt64
     public var options: Options
-    /// How long troubles go on; after that the herd has `recoveryLimit` to become whole.
+    /// How long troubles go on; after that the cluster has `recoveryLimit` to become whole.
     public var length: Duration = .seconds(600)
     /// Stops after this many events.
     public var steps: UInt64?

@@ -1,7 +1,7 @@
 import Consensus
 import Supervision
 
-/// A herd and everything around it, driven by one seed: the only place where simulated time passes.
+/// A cluster and everything around it, driven by one seed: the only place where simulated time passes.
 ///
 /// Nothing in it depends on anything outside: the same seed and options give the same run, in every process.
 final class World {
@@ -26,7 +26,7 @@ final class World {
     /// Stops the run after this many events.
     var stepLimit: UInt64?
     var tally = Tally()
-    /// Set while somebody wants to know what the herd costs.
+    /// Set while somebody wants to know what the cluster costs.
     var meter: Meter?
     /// Nil unless the run is asked for its digest.
     var digest: StepDigest?
@@ -212,7 +212,7 @@ final class World {
         }
     }
 
-    /// Whether the protocol promises to bear this machine's going back: the herd is whole, a majority is
+    /// Whether the protocol promises to bear this machine's going back: the cluster is whole, a majority is
     /// left without it, another voter holds what may not be lost, and every other member has seen how far it
     /// had got. Who never heard of a vote can't miss it.
     func bears(_ machine: Machine, goingBackTo copy: Machine.DiskCopy) -> Bool {

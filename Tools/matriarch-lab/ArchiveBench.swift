@@ -5,59 +5,59 @@ import Platform
 struct ArchiveBench {
     private static let roundTrip = Duration.milliseconds(100)
     private static let length = Duration.seconds(40)
-    private static let patience = Duration.seconds(600)
+    private static let timeout = Duration.seconds(600)
 
     func measure() throws {
         guard S3Server.isInstalled else {
-            return say("\nA distant archive is left out: run scripts/seaweedfs.")
+            return printLine("\nA distant archive is left out: run scripts/seaweedfs.")
         }
-        say("\nArchiving into S3 with a round trip of \(Self.roundTrip.forPeople):")
+        printLine("\nArchiving into S3 with a round trip of \(Self.roundTrip.forPeople):")
         var table = Table(["", "pgbench: WAL", "longest queue", "a queue of 40 segments"])
         for (name, isSerial) in [("matriarch", false), ("one at a time", true)] {
             table.add([name] + (try run(isSerial: isSerial)))
         }
-        say(table.text)
+        printLine(table.text)
     }
 
     private func run(isSerial: Bool) throws -> [String] {
-        let herd = try Herd(Herd.Options(nodes: 1, placement: .loopback))
-        let (node, program) = (herd.nodes[0], herd.directory + "/pgbackrest")
-        let server = try S3Server(beside: herd)
+        let cluster = try Cluster(Cluster.Options(nodes: 1, placement: .loopback))
+        let (node, program) = (cluster.nodes[0], cluster.directory + "/pgbackrest")
+        let server = try S3Server(beside: cluster)
         let far = try DelayedPort(to: server.port, delay: Self.roundTrip / 2)
         let script = """
             #!/bin/sh
             for word; do shift; test "$word" = --archive-async || set -- "$@" "$word"; done
-            exec \(herd.machine.pgBackRest) "$@"
+            exec \(cluster.machine.pgBackRest) "$@"
 
             """
-        try herd.machine.write(script, to: program, mode: 0o755)
+        try cluster.machine.write(script, to: program, mode: 0o755)
         if isSerial { try node.configure(["pgbackrest_program": program]) }
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Self.timeout)
         try PgBench.prepare(node.database, scale: 20)
-        let keys = herd.directory + "/shared/keys"
-        try herd.machine.write("\(S3Server.key)\n\(S3Server.secret)\n", to: keys)
+        let keys = cluster.directory + "/shared/keys"
+        try cluster.machine.write("\(S3Server.key)\n\(S3Server.secret)\n", to: keys)
         try node.demand(
             ["backup", "configure", "--repository", "s3://\(S3Server.bucket)/herd", "--s3-key-file", keys]
                 + ["--s3-endpoint", "127.0.0.1:\(far.port)", "--s3-ca-file", server.authorityFile]
-                + Herd.noSchedule, within: Self.patience)
-        let figures = try underPgBench(node) + [try drain(node, herd)]
+                + Cluster.noSchedule, within: Self.timeout)
+        let figures = try underPgBench(node) + [try drain(node, cluster)]
         withExtendedLifetime(far) { server.stop() }
-        try herd.destroy()
+        try cluster.destroy()
         return figures
     }
 
-    private static func queue(of node: HerdNode) throws -> Int {
+    private static func queue(of node: ClusterNode) throws -> Int {
         try Files.list(node.dataDirectory + "/pg_wal/archive_status").count { $0.hasSuffix(".ready") }
     }
 
-    private func underPgBench(_ node: HerdNode) throws -> [String] {
+    private func underPgBench(_ node: ClusterNode) throws -> [String] {
         let session = try Session(node.database, within: .seconds(5))
         let start = try session.value("select pg_current_wal_lsn()") ?? ""
         var longest = 0
         for _ in 0..<Int(Self.length.seconds) / 4 {
             // After each checkpoint pgbench writes whole pages, as it does on a large database.
-            try session.run("checkpoint", within: Self.patience)
+            try session.run("checkpoint", within: Self.timeout)
             _ = try PgBench.run(node.database, [], clients: 8, for: .seconds(4))
             longest = max(longest, try Self.queue(of: node))
         }
@@ -65,9 +65,9 @@ struct ArchiveBench {
         return ["\((bytes / 1_048_576 / Self.length.seconds).rounded(toPlaces: 1)) MB/s", "\(longest)"]
     }
 
-    private func drain(_ node: HerdNode, _ herd: Herd) throws -> String {
+    private func drain(_ node: ClusterNode, _ cluster: Cluster) throws -> String {
         func untilEmpty() throws {
-            try herd.until("all is archived", within: Self.patience) { try Self.queue(of: node) == 0 }
+            try cluster.until("all is archived", within: Self.timeout) { try Self.queue(of: node) == 0 }
         }
         try untilEmpty()
         let (session, start) = (try Session(node.database, within: .seconds(5)), Moment.current)

@@ -8,17 +8,17 @@ extension Bench {
     var diskFaults: [Fault] {
         [
             Fault(
-                name: "disk hangs", strike: timed { _, node in try disk(of: node).hang() },
+                name: "disk hangs", inflict: timed { _, node in try disk(of: node).hang() },
                 mend: { _, node in try disk(of: node).goOn() }, replaces: true, needsDisks: true),
             Fault(
-                name: "disk full", strike: fill, mend: { _, node in try disk(of: node).makeRoom() },
+                name: "disk full", inflict: fill, mend: { _, node in try disk(of: node).makeRoom() },
                 replaces: true, needsDisks: true),
         ]
     }
 
     /// Each node's data on a disk of its own.
-    func giveDisks(to herd: Herd) throws -> [HangingDisk] {
-        try herd.nodes.map { node in
+    func giveDisks(to cluster: Cluster) throws -> [HangingDisk] {
+        try cluster.nodes.map { node in
             let disk = try HangingDisk(at: node.ownVolume, megabytes: Bench.diskSize)
             try node.makeDirectory(onVolume: "data")
             try node.configure(["data_directory": node.volume + "/data"])
@@ -26,10 +26,10 @@ extension Bench {
         }
     }
 
-    private func disk(of node: HerdNode) -> HangingDisk { HangingDisk(madeAt: node.ownVolume) }
+    private func disk(of node: ClusterNode) -> HangingDisk { HangingDisk(madeAt: node.ownVolume) }
 
     /// Begins with the last record that finds room.
-    private func fill(_ herd: Herd, _ node: HerdNode) throws -> Moment {
+    private func fill(_ cluster: Cluster, _ node: ClusterNode) throws -> Moment {
         try disk(of: node).fill(leaving: Bench.left << 10)
         let session = try Session(node.database, within: .seconds(5))
         let record = "select pg_logical_emit_message(false, 'junk', repeat('x', 1000000))"

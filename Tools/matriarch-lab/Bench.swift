@@ -6,9 +6,9 @@ struct Bench {
     struct Fault {
         var name: String
         /// Does it to the primary and returns when it began.
-        var strike: (Herd, HerdNode) throws -> Moment
+        var inflict: (Cluster, ClusterNode) throws -> Moment
         /// Puts what is away back, given the former primary.
-        var mend: (Herd, HerdNode) throws -> Void = { _, _ in }
+        var mend: (Cluster, ClusterNode) throws -> Void = { _, _ in }
         var needsCables = false
         /// Writes are away already when it begins: what counts is when they come back.
         var isDark = false
@@ -35,7 +35,7 @@ struct Bench {
     private var proxy = ProxyBench()
     /// All when nil.
     private var only: Part?
-    private static let patience: Duration = .seconds(90)
+    private static let timeout: Duration = .seconds(90)
 
     init(_ words: [String]) throws {
         var rest = words[...]
@@ -94,7 +94,8 @@ struct Bench {
                 try commits.measureTLS()
                 try copies.measureTLS()
             case .backups where try !Machine().canBackUp, .archive where try !Machine().canBackUp:
-                say("\nBackups are left out: they need a pgBackRest that knows this version of Postgres.")
+                printLine(
+                    "\nBackups are left out: they need a pgBackRest that knows this version of Postgres.")
             case .backups:
                 try backups.measure()
                 try measureArchiving()
@@ -105,39 +106,41 @@ struct Bench {
 
     private func measureArchiving() throws {
         let lease = leases[0]
-        say("\nTime without an acknowledged write, with and without a backup repository (lease \(lease)):")
+        printLine(
+            "\nTime without an acknowledged write, with and without a backup repository (lease \(lease)):")
         let faults = faults.filter { ["machine lost", "switchover"].contains($0.name) }
-        let without = try measureHerd(lease: lease, faults)
-        let with = try measureHerd(lease: lease, faults, archives: true)
+        let without = try measureCluster(lease: lease, faults)
+        let with = try measureCluster(lease: lease, faults, archives: true)
         var table = Table(["fault", "archiving", "not archiving", "ratio"])
         for fault in faults {
             guard let with = with[fault.name], let without = without[fault.name] else { continue }
             let ratio = with.median.seconds / without.median.seconds
             table.add([fault.name, "\(with)", "\(without)", ratio.rounded(toPlaces: 2)])
         }
-        say(table.text)
+        printLine(table.text)
     }
 
     private func runFaults() throws {
-        say("Time without an acknowledged write: three applications, one per node's 5432, each writing every")
-        say("\(Writer.beat.forPeople); medians of \(runs) runs (all runs in brackets).\n")
+        printLine(
+            "Time without an acknowledged write: three applications, one per node's 5432, each writing every")
+        printLine("\(Writer.beat.forPeople); medians of \(runs) runs (all runs in brackets).\n")
         let floor = Series(try measureFloor())
-        say("raw floor (plain Postgres: kill -9 of all, pg_promote() at once): \(floor)\n")
+        printLine("raw floor (plain Postgres: kill -9 of all, pg_promote() at once): \(floor)\n")
         var table = Table(["fault"] + leases.flatMap { ["lease \($0)", "x floor"] })
         var columns: [[String: Series]] = []
         let faults = faults.filter { wanted.isEmpty || $0.name.contains(wanted) }
         for lease in leases {
             let onDisks = faults.filter(\.needsDisks)
-            var found = try measureHerd(lease: lease, faults.filter { !$0.needsDisks })
+            var found = try measureCluster(lease: lease, faults.filter { !$0.needsDisks })
             if HangingDisk.isPossible, !onDisks.isEmpty {
-                found.merge(try measureHerd(lease: lease, onDisks)) { $1 }
+                found.merge(try measureCluster(lease: lease, onDisks)) { $1 }
             }
             columns.append(found)
         }
         for fault in faults {
             table.add([fault.name] + columns.flatMap { cells($0[fault.name], floor) })
         }
-        say(table.text)
+        printLine(table.text)
     }
 
     // MARK: Faults
@@ -145,117 +148,119 @@ struct Bench {
     private var faults: [Fault] {
         [
             Fault(
-                name: "machine lost", strike: timed { _, node in try node.losePower() },
+                name: "machine lost", inflict: timed { _, node in try node.losePower() },
                 mend: { _, node in try node.returnPower() }),
             Fault(
-                name: "primary isolated", strike: timed { _, node in try node.cut(.everything) },
+                name: "primary isolated", inflict: timed { _, node in try node.cut(.everything) },
                 mend: { _, node in try node.heal() }, needsCables: true, replaces: true),
-            Fault(name: "postmaster killed", strike: timed { _, node in try node.kill(.postmaster) }),
+            Fault(name: "postmaster killed", inflict: timed { _, node in try node.kill(.postmaster) }),
             Fault(
                 name: "agent killed, started again",
-                strike: timed { _, node in
+                inflict: timed { _, node in
                     try node.kill(.agent)
                     try node.start()
                 }),
             Fault(
-                name: "agent killed for good", strike: timed { _, node in try node.kill(.agent) },
+                name: "agent killed for good", inflict: timed { _, node in try node.kill(.agent) },
                 mend: { _, node in try node.start() }, replaces: true),
             Fault(
-                name: "agent stopped", strike: timed { _, node in try node.signal(SIGSTOP, .agent) },
+                name: "agent stopped", inflict: timed { _, node in try node.signal(SIGSTOP, .agent) },
                 mend: { _, node in try node.signal(SIGCONT, .agent) }, replaces: true),
             Fault(
                 name: "postmaster stopped",
-                strike: timed { _, node in try node.signal(SIGSTOP, .postmaster) }, replaces: true),
+                inflict: timed { _, node in try node.signal(SIGSTOP, .postmaster) }, replaces: true),
             Fault(
                 name: "switchover",
-                strike: timed { _, node in
+                inflict: timed { _, node in
                     let outcome = try node.command("switchover")
                     if outcome.status != 0 { throw LabError("switchover: \(outcome.error)") }
                 }),
             Fault(
-                name: "all were off, second is up", strike: coldStart,
-                mend: { herd, node in try herd.others(than: node).last?.returnPower() }, isDark: true),
+                name: "all were off, second is up", inflict: coldStart,
+                mend: { cluster, node in try cluster.others(than: node).last?.returnPower() }, isDark: true),
         ] + diskFaults
     }
 
-    func timed(_ body: @escaping (Herd, HerdNode) throws -> Void) -> (Herd, HerdNode) throws -> Moment {
-        { herd, node in
+    func timed(_ body: @escaping (Cluster, ClusterNode) throws -> Void) -> (Cluster, ClusterNode) throws ->
+        Moment
+    {
+        { cluster, node in
             let start = Moment.current
-            try body(herd, node)
+            try body(cluster, node)
             return start
         }
     }
 
     /// All lose their power; the last primary is back and waits. Begins when another one comes.
-    private func coldStart(_ herd: Herd, _ primary: HerdNode) throws -> Moment {
-        for node in herd.nodes { try node.losePower() }
+    private func coldStart(_ cluster: Cluster, _ primary: ClusterNode) throws -> Moment {
+        for node in cluster.nodes { try node.losePower() }
         try primary.returnPower()
-        try herd.until("\(primary.name) is up", within: Bench.patience) {
+        try cluster.until("\(primary.name) is up", within: Bench.timeout) {
             (try? primary.get("/liveness"))?.status == 200
         }
         let start = Moment.current
-        try herd.others(than: primary).first?.returnPower()
+        try cluster.others(than: primary).first?.returnPower()
         return start
     }
 
     // MARK: Measuring
 
-    private func measureHerd(lease: String, _ faults: [Fault], archives: Bool = false) throws -> [String:
+    private func measureCluster(lease: String, _ faults: [Fault], archives: Bool = false) throws -> [String:
         Series]
     {
         if faults.isEmpty { return [:] }
         let needsDisks = faults.contains(where: \.needsDisks)
-        let herd = try Herd(Herd.Options(settings: ["lease_duration": lease], volumes: needsDisks))
-        let disks = needsDisks ? try giveDisks(to: herd) : []
+        let cluster = try Cluster(Cluster.Options(settings: ["lease_duration": lease], volumes: needsDisks))
+        let disks = needsDisks ? try giveDisks(to: cluster) : []
         defer { for disk in disks { try? disk.remove() } }
-        try herd.start()
-        try herd.until(herd.isWhole, within: Bench.patience)
-        try Writer.prepare(try herd.primary().entrance)
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Bench.timeout)
+        try Writer.prepare(try cluster.primary().entrance)
         if archives {
-            try herd.configureBackups(Herd.noSchedule)
-            try herd.primary().demand(["backup", "create"], within: Bench.patience)
+            try cluster.configureBackups(Cluster.noSchedule)
+            try cluster.primary().demand(["backup", "create"], within: Bench.timeout)
         }
         var found: [String: Series] = [:]
-        for fault in faults where !fault.needsCables || herd.network != nil {
+        for fault in faults where !fault.needsCables || cluster.network != nil {
             for _ in 0..<runs {
-                let gap = try measure(fault, herd)
+                let gap = try measure(fault, cluster)
                 found[fault.name, default: Series()].add(gap)
-                say("  lease \(lease), \(fault.name): \(gap.forPeople)")
+                printLine("  lease \(lease), \(fault.name): \(gap.forPeople)")
             }
         }
-        try herd.destroy()
+        try cluster.destroy()
         return found
     }
 
-    private func measure(_ fault: Fault, _ herd: Herd) throws -> Duration {
-        try herd.until(herd.isWhole, within: Bench.patience)
-        let writer = Writer(through: herd.entrances)
+    private func measure(_ fault: Fault, _ cluster: Cluster) throws -> Duration {
+        try cluster.until(cluster.isWhole, within: Bench.timeout)
+        let writer = Writer(through: cluster.entrances)
         try writer.start()
         defer { writer.stop() }
-        try herd.until("the writer writes") { writer.count > 200 }
-        let node = try herd.primary()
-        let start = try fault.strike(herd, node)
+        try cluster.until("the writer writes") { writer.count > 200 }
+        let node = try cluster.primary()
+        let start = try fault.inflict(cluster, node)
         if fault.replaces {
-            try herd.until(
-                .primary(isNot: node.name), seenBy: herd.others(than: node), within: Bench.patience)
+            try cluster.until(
+                .primary(isNot: node.name), seenBy: cluster.others(than: node), within: Bench.timeout)
         }
-        try herd.until("writes come back", within: Bench.patience) {
+        try cluster.until("writes come back", within: Bench.timeout) {
             writer.acknowledged.last.map { .current - $0.at < .milliseconds(200) } == true
                 && Moment.current - start > .seconds(3)
         }
         let back = writer.acknowledged.map(\.at).filter { $0 >= start }.min() ?? .current
         let gap = fault.isDark ? back - start : writer.longestGap(since: start).length
-        try fault.mend(herd, node)
+        try fault.mend(cluster, node)
         return gap
     }
 
     private func measureFloor() throws -> [Duration] {
         try (0..<runs).map { _ in
             let pair = try PlainPostgresPair(.replicated)
-            let writer = Writer(through: [pair.first.door, pair.second.door])
+            let writer = Writer(through: [pair.first.endpoint, pair.second.endpoint])
             try writer.start()
             defer { writer.stop() }
-            let deadline = Moment.current + Bench.patience
+            let deadline = Moment.current + Bench.timeout
             while writer.count < 100, .current < deadline { usleep(10_000) }
             let start = Moment.current
             try pair.losePower(pair.first)

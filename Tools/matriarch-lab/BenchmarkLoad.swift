@@ -9,21 +9,21 @@ extension SteadyLoad {
     /// Makes the tables and starts the load.
     ///
     /// - Parameter servers: the members' own Postgres, of which one is the primary.
-    static func benchmark(through doors: [Door], servers: [Door]) throws -> SteadyLoad {
-        let patience = Duration.seconds(300)
-        let primary = servers[try servers.onlyPrimary(within: patience)]
+    static func benchmark(through endpoints: [Endpoint], servers: [Endpoint]) throws -> SteadyLoad {
+        let timeout = Duration.seconds(300)
+        let primary = servers[try servers.onlyPrimary(within: timeout)]
         try PgBench.prepare(primary, scale: scale)
         // No fault is to meet the bulk load's WAL: all members replay it and write their buffers.
         let session = try Session(primary, within: .seconds(10))
-        try session.run("checkpoint", within: patience)
+        try session.run("checkpoint", within: timeout)
         let end = try session.value("select pg_current_wal_lsn()") ?? ""
         for server in servers where server != primary {
             let standby = try Session(server, within: .seconds(10))
-            try until("\(server.node) has replayed the tables", within: patience) {
+            try until("\(server.node) has replayed the tables", within: timeout) {
                 try standby.value("select pg_last_wal_replay_lsn() >= '\(end)'") == "t"
             }
-            try standby.run("checkpoint", within: patience)
+            try standby.run("checkpoint", within: timeout)
         }
-        return try SteadyLoad(through: doors, perSecond: rate, clients: 8)
+        return try SteadyLoad(through: endpoints, perSecond: rate, clients: 8)
     }
 }

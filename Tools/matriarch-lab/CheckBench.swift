@@ -9,32 +9,33 @@ struct CheckBench {
     private static let rounds = 4
 
     func measure() throws {
-        say("\nChecks over HTTP, each on a connection of its own:")
-        let herd = try Herd(Herd.Options(nodes: 1, placement: .loopback))
-        try herd.start()
-        let node = try herd.primary()
+        printLine("\nChecks over HTTP, each on a connection of its own:")
+        let cluster = try Cluster(Cluster.Options(nodes: 1, placement: .loopback))
+        try cluster.start()
+        let node = try cluster.primary()
         for path in ["/primary", "/flycheck/pg", "/status", "/metrics"] {
-            say("  \(path): \(try median(path, node))")
+            printLine("  \(path): \(try median(path, node))")
         }
-        try measureCost(node, herd)
+        try measureCost(node, cluster)
         try node.signal(SIGSTOP, .postmaster)
-        say("  /primary while Postgres hangs: \(try median("/primary", node))")
-        try herd.destroy()
+        printLine("  /primary while Postgres hangs: \(try median("/primary", node))")
+        try cluster.destroy()
     }
 
     /// In turn with an HAProxy that has one answer ready: most of the cost is the machine's.
-    private func measureCost(_ node: HerdNode, _ herd: Herd) throws {
-        let haproxy = try HAProxy("    mode http\n    http-request return status 200", before: herd)
+    private func measureCost(_ node: ClusterNode, _ cluster: Cluster) throws {
+        let haproxy = try HAProxy("    mode http\n    http-request return status 200", before: cluster)
         var (ours, theirs) = (0.0, 0.0)
         for _ in 0..<Self.rounds {
             ours += try share(of: try node.process(.agent)) { try node.get("/primary") }
             theirs += try share(of: haproxy.process) {
-                try HTTPClient.get("/", from: haproxy.door.address, port: UInt16(haproxy.door.port))
+                try HTTPClient.get("/", from: haproxy.endpoint.address, port: UInt16(haproxy.endpoint.port))
             }
         }
         func percent(_ sum: Double) -> String { (sum * 100 / Double(Self.rounds)).rounded(toPlaces: 1) }
-        say("  \(Self.perSecond) a second: \(percent(ours)) % of a core, with all else that the agent does")
-        say("  HAProxy with a fixed answer: \(percent(theirs)) %")
+        printLine(
+            "  \(Self.perSecond) a second: \(percent(ours)) % of a core, with all else that the agent does")
+        printLine("  HAProxy with a fixed answer: \(percent(theirs)) %")
     }
 
     /// Of a core, over one round.
@@ -50,7 +51,7 @@ struct CheckBench {
         return (try Footprint.processorSeconds(process) - before) / (Moment.current - start).seconds
     }
 
-    private func median(_ path: String, _ node: HerdNode) throws -> String {
+    private func median(_ path: String, _ node: ClusterNode) throws -> String {
         let times = try (0..<Self.checks).map { _ in
             let start = Moment.current
             _ = try node.get(path)

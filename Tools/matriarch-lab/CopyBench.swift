@@ -7,61 +7,63 @@ struct CopyBench {
     var database = 2048
     var runs = 3
 
-    private static let patience: Duration = .seconds(600)
+    private static let timeout: Duration = .seconds(600)
     /// Rows of about a kilobyte.
     private static let filler = "repeat('x', 968)"
 
     // MARK: a copy
 
     func measureClones() throws {
-        say("\nA copy of \(database) MB by the agent, beside pg_basebackup alone, \(runs) runs in turn:")
+        printLine(
+            "\nA copy of \(database) MB by the agent, beside pg_basebackup alone, \(runs) runs in turn:")
         // pg_basebackup alone has no certificate.
-        let herd = try filledHerd(tls: "off")
-        let (source, copy) = (herd.nodes[0], herd.spares[0])
+        let cluster = try filledCluster(tls: "off")
+        let (source, copy) = (cluster.nodes[0], cluster.spares[0])
         var ours: [Duration] = []
         var plain: [Duration] = []
         for _ in 0..<runs {
-            ours.append(try measureClone(herd))
+            ours.append(try measureClone(cluster))
             // Neither finds a disk that is still busy with the other.
             Glibc.sync()
-            plain.append(try copy.copyPlainly(source, within: Self.patience))
+            plain.append(try copy.copyPlainly(source, within: Self.timeout))
         }
-        say("  by the agent, from the order to the start of the copy: \(text(ours))")
-        say("  pg_basebackup: \(text(plain))")
+        printLine("  by the agent, from the order to the start of the copy: \(text(ours))")
+        printLine("  pg_basebackup: \(text(plain))")
         let ratio = median(plain).seconds / median(ours).seconds
-        say("  speed beside pg_basebackup: \(ratio.rounded(toPlaces: 2)) (target 0.95)")
-        try herd.destroy()
+        printLine("  speed beside pg_basebackup: \(ratio.rounded(toPlaces: 2)) (target 0.95)")
+        try cluster.destroy()
     }
 
     func measureTLS() throws {
-        say("\nA clone of \(database) MB with tls on beside off, \(runs) runs in turn:")
-        let herds = try ["off", "on"].map(filledHerd)
+        printLine("\nA clone of \(database) MB with tls on beside off, \(runs) runs in turn:")
+        let clusters = try ["off", "on"].map(filledCluster)
         var times: [[Duration]] = [[], []]
         for _ in 0..<runs {
-            for (place, herd) in herds.enumerated() { times[place].append(try measureClone(herd)) }
+            for (place, cluster) in clusters.enumerated() { times[place].append(try measureClone(cluster)) }
         }
         let ratio = median(times[0]).seconds / median(times[1]).seconds
-        say("  on \(text(times[1])), off \(text(times[0])); speed beside off: \(ratio.rounded(toPlaces: 2))")
-        for herd in herds { try herd.destroy() }
+        printLine(
+            "  on \(text(times[1])), off \(text(times[0])); speed beside off: \(ratio.rounded(toPlaces: 2))")
+        for cluster in clusters { try cluster.destroy() }
     }
 
     /// One node with the database, and a spare one.
-    private func filledHerd(tls: String) throws -> Herd {
-        let herd = try Herd(Herd.Options(nodes: 1, spares: 1, settings: ["tls": tls]))
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
-        try fill("big", database, at: herd.nodes[0])
-        try Session(herd.nodes[0].database, within: .seconds(5)).run("checkpoint", within: Self.patience)
-        return herd
+    private func filledCluster(tls: String) throws -> Cluster {
+        let cluster = try Cluster(Cluster.Options(nodes: 1, spares: 1, settings: ["tls": tls]))
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Self.timeout)
+        try fill("big", database, at: cluster.nodes[0])
+        try Session(cluster.nodes[0].database, within: .seconds(5)).run("checkpoint", within: Self.timeout)
+        return cluster
     }
 
     /// The spare node is cloned, and is empty again afterwards.
-    private func measureClone(_ herd: Herd) throws -> Duration {
-        let copy = herd.spares[0]
+    private func measureClone(_ cluster: Cluster) throws -> Duration {
+        let copy = cluster.spares[0]
         let before = copy.log().utf8.count
         Glibc.sync()
         try copy.start()
-        try herd.until(.replica(copy.name), seenBy: [herd.nodes[0]], within: Self.patience)
+        try cluster.until(.replica(copy.name), seenBy: [cluster.nodes[0]], within: Self.timeout)
         let told = String(decoding: copy.log().utf8.dropFirst(before), as: UTF8.self)
         try copy.stop()
         try copy.eraseData()
@@ -86,11 +88,11 @@ struct CopyBench {
 
     // MARK: data and words
 
-    private func fill(_ table: String, _ megabytes: Int, at node: HerdNode) throws {
+    private func fill(_ table: String, _ megabytes: Int, at node: ClusterNode) throws {
         try Session(node.database, within: .seconds(5)).run(
             "create table \(table) as select g, \(Self.filler) "
                 + "from generate_series(1, \(megabytes * 1000)) g",
-            within: Self.patience)
+            within: Self.timeout)
     }
 
     private func median(_ values: [Duration]) -> Duration { values.sorted()[values.count / 2] }

@@ -5,67 +5,67 @@ extension Demo {
     private static let regions = ["scl", "scl", "scl", "ams", "ams", "ams", "atl", "ord", "syd"]
 
     func runRegions() throws {
-        var options = Herd.Options(nodes: Demo.regions.count, placement: .loopback)
+        var options = Cluster.Options(nodes: Demo.regions.count, placement: .loopback)
         options.regions = Demo.regions
-        let herd = try Herd(options)
+        let cluster = try Cluster(options)
         tell("Matriarch demo: nine nodes on this machine, as if they were in five regions. Three are in scl,")
         tell("where the primary and all votes are, three in ams, one each in atl, ord and syd.")
-        tell("Everything is below \(herd.directory) and goes away at the end.")
+        tell("Everything is below \(cluster.directory) and goes away at the end.")
         chapter("Starting the agents; they find each other, found a cluster and clone it")
-        try herd.start()
-        try herd.until(herd.isSettled, within: Demo.patience * 2)
-        try herd.until(Demo.counts(in: "scl"), within: Demo.patience)
-        try show(herd, "status")
+        try cluster.start()
+        try cluster.until(cluster.isSettled, within: Demo.timeout * 2)
+        try cluster.until(Demo.counts(in: "scl"), within: Demo.timeout)
+        try show(cluster, "status")
 
-        try Writer.prepare(herd.nodes[0].entrance)
-        let writer = Writer(through: herd.entrances)
+        try Writer.prepare(cluster.nodes[0].entrance)
+        let writer = Writer(through: cluster.entrances)
         chapter("Applications write, one in each region through its own port 5432")
         try writer.start()
-        try herd.until("the applications write") { writer.count > 300 }
-        try readInSydney(herd)
-        try loseSydney(herd, writer)
-        for region in ["ams", "scl"] { try move(herd, writer, to: region) }
+        try cluster.until("the applications write") { writer.count > 300 }
+        try readInSydney(cluster)
+        try loseSydney(cluster, writer)
+        for region in ["ams", "scl"] { try move(cluster, writer, to: region) }
         writer.stop()
         chapter("Was anything lost?")
-        let lost = try writer.lost(readingFrom: try herd.primary().entrance)
+        let lost = try writer.lost(readingFrom: try cluster.primary().entrance)
         tell("\(lost.count) of \(writer.count) acknowledged writes are missing.")
-        try finish(herd)
+        try finish(cluster)
     }
 
-    private func readInSydney(_ herd: Herd) throws {
-        let node = herd.nodes[Demo.regions.count - 1]
-        try herd.until("5434 of \(node.name) leads to its own Postgres", within: Demo.patience) {
+    private func readInSydney(_ cluster: Cluster) throws {
+        let node = cluster.nodes[Demo.regions.count - 1]
+        try cluster.until("5434 of \(node.name) leads to its own Postgres", within: Demo.timeout) {
             let session = try Session(node.readers, within: .seconds(10))
             return try session.value("select host(inet_server_addr())") == node.address
         }
         tell("Reads need not travel: port 5434 of \(node.name) in syd leads to the replica there.")
     }
 
-    private func loseSydney(_ herd: Herd, _ writer: Writer) throws {
-        let node = herd.nodes[Demo.regions.count - 1]
+    private func loseSydney(_ cluster: Cluster, _ writer: Writer) throws {
+        let node = cluster.nodes[Demo.regions.count - 1]
         chapter("The region syd is lost: kill -9 of all processes of \(node.name)")
         let start = Moment.current
         try node.losePower()
-        let others = herd.others(than: node)
+        let others = cluster.others(than: node)
         let isMissed = Condition("\(node.name) is missed") { $0.member(node.name)?.reachable == false }
-        try herd.until(isMissed, seenBy: others, within: Demo.patience)
-        try goesOn(herd, writer)
+        try cluster.until(isMissed, seenBy: others, within: Demo.timeout)
+        try goesOn(cluster, writer)
         tell("The others miss it and go on. \(away(writer, since: start))")
         try node.returnPower()
-        try herd.until(.replica(node.name), within: Demo.patience)
+        try cluster.until(.replica(node.name), within: Demo.timeout)
         tell("\(node.name) is back and follows.")
     }
 
-    private func move(_ herd: Herd, _ writer: Writer, to region: String) throws {
-        try herd.until(herd.isSettled, within: Demo.patience)
+    private func move(_ cluster: Cluster, _ writer: Writer, to region: String) throws {
+        try cluster.until(cluster.isSettled, within: Demo.timeout)
         chapter("The leadership moves to \(region), by one command")
         let start = Moment.current
-        try show(herd, "region", "move", region)
-        try goesOn(herd, writer)
+        try show(cluster, "region", "move", region)
+        try goesOn(cluster, writer)
         tell(away(writer, since: start))
-        try herd.until(Demo.counts(in: region), within: Demo.patience)
-        try herd.until(herd.isSettled, within: Demo.patience)
-        try show(herd, "status")
+        try cluster.until(Demo.counts(in: region), within: Demo.timeout)
+        try cluster.until(cluster.isSettled, within: Demo.timeout)
+        try show(cluster, "status")
     }
 
     /// Votes and copies that count are in the region, as many as it has.

@@ -3,23 +3,23 @@ import Lab
 
 /// The end of the demo: a mistake that replication repeats on every member, and the way back.
 extension Demo {
-    func dropAndRestore(_ herd: Herd) throws {
+    func dropAndRestore(_ cluster: Cluster) throws {
         chapter("Backups: replication does not help against a mistake")
-        guard herd.machine.canBackUp else {
+        guard cluster.machine.canBackUp else {
             return tell("This part is left out: it needs a pgBackRest that knows this version of Postgres.")
         }
-        try show(herd, "backup", "configure", "--repository", herd.repository)
-        try show(herd, "backup", "create")
-        let session = try Session(try herd.primary().entrance, within: .seconds(30))
+        try show(cluster, "backup", "configure", "--repository", cluster.repository)
+        try show(cluster, "backup", "create")
+        let session = try Session(try cluster.primary().entrance, within: .seconds(30))
         try type("create table treasure as select generate_series(1, 1000) as coin", in: session)
         let now = "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')"
         let time = try session.value(now) ?? ""
 
         chapter("At \(time) all was well. Then somebody drops the table, on all members")
         try type("drop table treasure", in: session)
-        let copy = try RestoredPostgres(beside: herd.nodes[0])
-        try show(herd, copy.words(to: "--to-time", time))
-        try carry("treasure", from: copy.door, to: try herd.primary().entrance, herd)
+        let copy = try RestoredPostgres(beside: cluster.nodes[0])
+        try show(cluster, copy.words(to: "--to-time", time))
+        try carry("treasure", from: copy.endpoint, to: try cluster.primary().entrance, cluster)
         try copy.remove()
         let count = try session.value("select count(*) from treasure")
         guard count == "1000" else { throw LabError("the table came back with \(count ?? "no") rows") }
@@ -28,18 +28,19 @@ extension Demo {
 
     private func type(_ statement: String, in session: Session) throws {
         tell("postgres=# \(statement);")
-        try session.run(statement, within: Demo.patience)
+        try session.run(statement, within: Demo.timeout)
     }
 
-    private func carry(_ table: String, from copy: Door, to cluster: Door, _ herd: Herd) throws {
+    private func carry(_ table: String, from copy: Endpoint, to target: Endpoint, _ cluster: Cluster) throws {
         let dump = "pg_dump -h 127.0.0.1 -p \(copy.port) -U \(copy.user) -t \(table)"
-        let load = "psql -qX -v ON_ERROR_STOP=1 -h \(cluster.address) -U \(cluster.user)"
+        let load = "psql -qX -v ON_ERROR_STOP=1 -h \(target.address) -U \(target.user)"
         tell("$ \(dump) | \(load)")
         try Tool.run(
             [
-                "env", "PGPASSWORD=\(cluster.password)", "PGPORT=\(cluster.port)", "PGDATABASE=postgres",
-                "bash", "-o", "pipefail", "-c", "\"$0\"/\(dump) | \"$0\"/\(load)", herd.machine.postgresBin,
-            ], within: Demo.patience)
+                "env", "PGPASSWORD=\(target.password)", "PGPORT=\(target.port)", "PGDATABASE=postgres",
+                "bash", "-o", "pipefail", "-c", "\"$0\"/\(dump) | \"$0\"/\(load)",
+                cluster.machine.postgresBin,
+            ], within: Demo.timeout)
     }
 }
 

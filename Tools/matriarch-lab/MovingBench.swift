@@ -4,61 +4,62 @@ import Lab
 /// How long clients can't write while a primary goes from Patroni to Matriarch, beside a plain stop and start
 /// of the same Postgres.
 struct MovingBench {
-    private static let patience: Duration = .seconds(120)
+    private static let timeout: Duration = .seconds(120)
 
     func measure(runs: Int) throws {
         let programs: [String] = ["/usr/bin/patroni", "/usr/bin/etcd"]
         guard Machine.isRoot, programs.allSatisfy({ (path: String) in access(path, X_OK) == 0 }) else {
-            return say("\nMoving in is left out: it needs root, and: scripts/dependencies rivals")
+            return printLine("\nMoving in is left out: it needs root, and: scripts/dependencies rivals")
         }
-        say("\nTime without an acknowledged write at the primary's 5432, under pgbench (target: 5 s):")
+        printLine("\nTime without an acknowledged write at the primary's 5432, under pgbench (target: 5 s):")
         var (restarts, moves) = (Series(), Series())
         for _ in 0..<runs {
             let (restart, move) = try run()
             restarts.add(restart)
             moves.add(move)
         }
-        say("  pg_ctl stop and start:     \(restarts)")
-        say("  from Patroni to Matriarch: \(moves), \(moves.ratio(to: restarts)) times a stop and start")
+        printLine("  pg_ctl stop and start:     \(restarts)")
+        printLine(
+            "  from Patroni to Matriarch: \(moves), \(moves.ratio(to: restarts)) times a stop and start")
     }
 
     private func run() throws -> (restart: Duration, move: Duration) {
-        let herd = try Herd(Herd.Options())
-        let patroni = try PatroniCluster(.synchronous, on: BareMachines(of: herd)).start()
+        let cluster = try Cluster(Cluster.Options())
+        let patroni = try PatroniCluster(.synchronous, on: BareMachines(of: cluster)).start()
         let primary = try patroni.untilWhole()
-        let (node, machine) = (herd.nodes[primary], patroni.machines.all[primary])
+        let (node, machine) = (cluster.nodes[primary], patroni.machines.all[primary])
         try patroni.untilSynchronous(primary)
-        try herd.bootstrap(from: node)
+        try cluster.bootstrap(from: node)
         try PgBench.prepare(node.entrance, scale: 1)
         try Writer.prepare(node.entrance)
         try patroni.control(["pause", "--wait"])
-        for member in herd.nodes.indices { try patroni.stop(member) }
+        for member in cluster.nodes.indices { try patroni.stop(member) }
         let load = try SteadyLoad(through: [node.entrance])
         defer { load.stop() }
         let restart = try gap(at: node) {
             // `adopt --stop` begins with a checkpoint too.
-            try Session(node.entrance, within: Self.patience).run("checkpoint", within: Self.patience)
+            try Session(node.entrance, within: Self.timeout).run("checkpoint", within: Self.timeout)
             try machine.run(machine.postgresBin + "/pg_ctl", "restart", "-D", "data", "-l", "postgres.log")
         }
         try patroni.untilWhole()
         let move = try gap(at: node) {
-            _ = try node.demand(["adopt", "--stop", machine.dataDirectory], within: Self.patience)
+            _ = try node.demand(["adopt", "--stop", machine.dataDirectory], within: Self.timeout)
             try node.start()
         }
         load.stop()
-        try herd.destroy()
+        try cluster.destroy()
         return (restart, move)
     }
 
-    private func gap(at node: HerdNode, during change: () throws -> Void) throws -> Duration {
+    private func gap(at node: ClusterNode, during change: () throws -> Void) throws -> Duration {
         let writer = Writer(through: [node.entrance])
         try writer.start()
         defer { writer.stop() }
-        try until("the application writes", within: Self.patience) { writer.count > 300 }
+        try until("the application writes", within: Self.timeout) { writer.count > 300 }
         let start = Moment.current
         try change()
         let before = writer.count
-        try until("it writes again", within: Self.patience) { writer.count > before + 300 }
+        try until("it writes again", within: Self.timeout) { writer.count > before + 300 }
         let gap = writer.longestGap(since: start).length
         let lost = try writer.lost(readingFrom: node.entrance)
         guard lost.isEmpty else { throw LabError("\(lost.count) acknowledged writes are lost") }

@@ -4,25 +4,26 @@ import Lab
 struct OutageBench {
     var runs: Int
 
-    private static let patience: Duration = .seconds(120)
+    private static let timeout: Duration = .seconds(120)
     /// Clients write for so long before each run.
     private static let prelude: Duration = .seconds(3)
 
     func measureSwitchovers() throws {
-        say("\nSwitchover: time without writes on port 5432, idle and under \(SteadyLoad.benchmarkText):")
+        printLine(
+            "\nSwitchover: time without writes on port 5432, idle and under \(SteadyLoad.benchmarkText):")
         var table = Table(["", "Matriarch", "by hand, without a synchronous standby", "ratio"])
-        let (ours, plain) = (try switchOverHerd(), try switchOverByHand())
+        let (ours, plain) = (try switchOverCluster(), try switchOverByHand())
         for (index, name) in ["idle", "under load"].enumerated() {
             table.add([name, "\(ours[index])", "\(plain[index])", ours[index].ratio(to: plain[index])])
         }
-        say(table.text)
+        printLine(table.text)
     }
 
-    private func switchOverHerd() throws -> [Series] {
-        let herd = try startHerd()
-        return try idleAndLoaded(herd.entrances, servers: herd.databaseDoors) {
-            try herd.primary().demand(["switchover"], within: Self.patience)
-            try herd.until(herd.bearsALoss, within: Self.patience)
+    private func switchOverCluster() throws -> [Series] {
+        let cluster = try startCluster()
+        return try idleAndLoaded(cluster.entrances, servers: cluster.databaseEndpoints) {
+            try cluster.primary().demand(["switchover"], within: Self.timeout)
+            try cluster.until(cluster.bearsALoss, within: Self.timeout)
         }
     }
 
@@ -31,23 +32,24 @@ struct OutageBench {
         let pair = try PlainPostgresPair(.replicated)
         defer { withExtendedLifetime(pair) {} }
         var (old, new) = (pair.first, pair.second)
-        return try idleAndLoaded([old.door, new.door], servers: [old.door, new.door]) {
-            try Session(old.door, within: .seconds(5)).run("checkpoint", within: Self.patience)
+        return try idleAndLoaded([old.endpoint, new.endpoint], servers: [old.endpoint, new.endpoint]) {
+            try Session(old.endpoint, within: .seconds(5)).run("checkpoint", within: Self.timeout)
             try old.stop(toFollow: new)
             try new.promote()
             try old.start()
-            try new.untilFollowed(within: Self.patience)
+            try new.untilFollowed(within: Self.timeout)
             swap(&old, &new)
         }
     }
 
-    private func idleAndLoaded(_ doors: [Door], servers: [Door], switchOver: () throws -> Void) throws
+    private func idleAndLoaded(_ endpoints: [Endpoint], servers: [Endpoint], switchOver: () throws -> Void)
+        throws
         -> [Series]
     {
         func series() throws -> Series {
             Series(
                 try (0..<runs).map { _ in
-                    let writer = Writer(through: doors, staysAtStandbys: doors == servers)
+                    let writer = Writer(through: endpoints, staysAtStandbys: endpoints == servers)
                     try writer.start()
                     defer { writer.stop() }
                     pause(Self.prelude)
@@ -57,22 +59,22 @@ struct OutageBench {
                 })
         }
         let idle = try series()
-        let load = try SteadyLoad.benchmark(through: doors, servers: servers)
+        let load = try SteadyLoad.benchmark(through: endpoints, servers: servers)
         defer { load.stop() }
         return [idle, try series()]
     }
 
     func measureBoots() throws {
-        say(
+        printLine(
             "\nAll machines boot together: from the agents' start to the first write on port 5432 (lease 5s):"
         )
-        let herd = try startHerd()
-        let ours = Series(try (0..<runs).map { _ in try boot(herd) })
-        try herd.destroy()
+        let cluster = try startCluster()
+        let ours = Series(try (0..<runs).map { _ in try boot(cluster) })
+        try cluster.destroy()
         let plain = try PlainPostgresPair(.replicated)
         let recovery = Series(
             try (0..<runs).map { _ in
-                let writer = Writer(through: [plain.first.door])
+                let writer = Writer(through: [plain.first.endpoint])
                 try writer.start()
                 pause(Self.prelude)
                 writer.stop()
@@ -81,32 +83,32 @@ struct OutageBench {
                 try plain.first.start()
                 return .current - start
             })
-        say("  Matriarch: \(ours)\n  crash recovery of one plain Postgres: \(recovery)")
-        say("  beyond crash recovery: \((ours.median - recovery.median).forPeople) (target 1.5 s)")
+        printLine("  Matriarch: \(ours)\n  crash recovery of one plain Postgres: \(recovery)")
+        printLine("  beyond crash recovery: \((ours.median - recovery.median).forPeople) (target 1.5 s)")
     }
 
-    private func boot(_ herd: Herd) throws -> Duration {
-        try herd.until(herd.bearsALoss, within: Self.patience)
-        let writer = Writer(through: herd.entrances)
+    private func boot(_ cluster: Cluster) throws -> Duration {
+        try cluster.until(cluster.bearsALoss, within: Self.timeout)
+        let writer = Writer(through: cluster.entrances)
         try writer.start()
         defer { writer.stop() }
         pause(Self.prelude)
-        for node in herd.nodes { try node.losePower() }
+        for node in cluster.nodes { try node.losePower() }
         // The clients give up what they had sent, so that no timeout of theirs is measured.
-        for node in herd.nodes { try node.heal() }
+        for node in cluster.nodes { try node.heal() }
         pause(Self.prelude)
         let start = Moment.current
-        try herd.start()
+        try cluster.start()
         func first() -> Moment? { writer.acknowledged.map(\.at).filter { $0 > start }.min() }
-        try herd.until("writes come back", within: Self.patience) { first() != nil }
+        try cluster.until("writes come back", within: Self.timeout) { first() != nil }
         return (first() ?? .current) - start
     }
 
-    private func startHerd() throws -> Herd {
-        let herd = try Herd(Herd.Options())
-        try herd.start()
-        try herd.until(herd.bearsALoss, within: Self.patience)
-        try Writer.prepare(try herd.primary().entrance)
-        return herd
+    private func startCluster() throws -> Cluster {
+        let cluster = try Cluster(Cluster.Options())
+        try cluster.start()
+        try cluster.until(cluster.bearsALoss, within: Self.timeout)
+        try Writer.prepare(try cluster.primary().entrance)
+        return cluster
     }
 }

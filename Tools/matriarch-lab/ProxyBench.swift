@@ -10,7 +10,7 @@ struct ProxyBench {
     var wanted = ""
     private static let roundsPerRun = 4
     private static let length: Duration = .seconds(3)
-    private static let patience: Duration = .seconds(120)
+    private static let timeout: Duration = .seconds(120)
     private static let idleSessions = 2000
     private static let copyMegabytes = 1024
 
@@ -22,7 +22,7 @@ struct ProxyBench {
     /// A way to Postgres, and who has to work for it.
     private struct Way {
         var name: String
-        var door: Door
+        var endpoint: Endpoint
         var processes: [Processes.Entry] = []
 
         func processorSeconds() throws -> Double {
@@ -35,33 +35,34 @@ struct ProxyBench {
         /// What a greater figure means.
         var isRate: Bool
         var rounds: Int
-        var measure: (Door) throws -> (figure: Double, work: Double)
+        var measure: (Endpoint) throws -> (figure: Double, work: Double)
         var unit: String
     }
 
     func measure() throws {
-        say("\nThe proxy on 5432 beside HAProxy and none at all, before one Postgres, in turn:")
+        printLine("\nThe proxy on 5432 beside HAProxy and none at all, before one Postgres, in turn:")
         ProcessUsage.raiseDescriptorLimit()
-        let herd = try Herd(Herd.Options(nodes: 1, placement: .loopback))
-        try herd.start()
-        let node = try herd.primary()
-        try compare(Way(name: "ours", door: node.entrance, processes: [try node.process(.relay)]), in: herd)
+        let cluster = try Cluster(Cluster.Options(nodes: 1, placement: .loopback))
+        try cluster.start()
+        let node = try cluster.primary()
+        try compare(
+            Way(name: "ours", endpoint: node.entrance, processes: [try node.process(.relay)]), in: cluster)
     }
 
     /// With rules that name an address a client of another node passes two of our proxies, and one HAProxy.
     func measureWithAddressRules() throws {
-        say("\nAnother node's 5432 with address rules, beside HAProxy and no proxy at all, in turn:")
+        printLine("\nAnother node's 5432 with address rules, beside HAProxy and no proxy at all, in turn:")
         ProcessUsage.raiseDescriptorLimit()
-        let herd = try Herd(Herd.Options(nodes: 2, placement: .loopback))
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
-        let primary = try herd.primary()
-        let other = herd.others(than: primary)[0]
-        let file = herd.directory + "/rules.conf"
+        let cluster = try Cluster(Cluster.Options(nodes: 2, placement: .loopback))
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Self.timeout)
+        let primary = try cluster.primary()
+        let other = cluster.others(than: primary)[0]
+        let file = cluster.directory + "/rules.conf"
         let rules = "host all all 192.0.2.0/24 reject\nhost all all 127.0.0.0/8 scram-sha-256\n"
-        try herd.machine.write(rules, to: file)
+        try cluster.machine.write(rules, to: file)
         var outcome = try primary.command("access", "set", file)
-        try herd.until("the rules are set", within: Self.patience) {
+        try cluster.until("the rules are set", within: Self.timeout) {
             if outcome.status == 75 { outcome = try primary.command("access", "set", file) }
             return outcome.status != 75
         }
@@ -70,15 +71,15 @@ struct ProxyBench {
             "select inet_client_addr() << '127.128.0.0/9'")
         if seen != "t" { throw LabError("the session does not come from an alias") }
         let proxies = [try other.process(.relay), try primary.process(.relay)]
-        try compare(Way(name: "ours", door: other.entrance, processes: proxies), in: herd)
+        try compare(Way(name: "ours", endpoint: other.entrance, processes: proxies), in: cluster)
     }
 
-    private func compare(_ ours: Way, in herd: Herd) throws {
-        let node = try herd.primary()
-        let haproxy = try HAProxy("    server postgres \(node.address):5433", before: herd)
+    private func compare(_ ours: Way, in cluster: Cluster) throws {
+        let node = try cluster.primary()
+        let haproxy = try HAProxy("    server postgres \(node.address):5433", before: cluster)
         let ways = [
-            Way(name: "direct", door: node.database),
-            Way(name: "HAProxy", door: haproxy.door, processes: [haproxy.process]), ours,
+            Way(name: "direct", endpoint: node.database),
+            Way(name: "HAProxy", endpoint: haproxy.endpoint, processes: [haproxy.process]), ours,
         ]
         let loads = loads.filter { wanted.isEmpty || $0.name.contains(wanted) }
         try PgBench.prepare(node.database, scale: 10)
@@ -86,36 +87,36 @@ struct ProxyBench {
         let megabytes = loads.contains { $0.name.contains("COPY") } ? Self.copyMegabytes : 0
         let rows = "generate_series(1, \(megabytes * 1024))"
         try session.run(
-            "create table big as select repeat('x', 1020) as text from \(rows)", within: Self.patience)
-        try session.run("vacuum big", within: Self.patience)
+            "create table big as select repeat('x', 1020) as text from \(rows)", within: Self.timeout)
+        try session.run("vacuum big", within: Self.timeout)
         try session.run("create role bench superuser login password '\(Self.quickVerifier)'")
         try session.run("alter system set max_connections = \(Self.idleSessions + 100)")
         // A standby stops replaying when the primary allows more connections than it does.
-        for standby in herd.others(than: node) {
+        for standby in cluster.others(than: node) {
             try Session(standby.database, within: .seconds(5)).run(
                 "alter system set max_connections = \(Self.idleSessions + 100)")
         }
-        for member in herd.others(than: node) + [node] {
+        for member in cluster.others(than: node) + [node] {
             let restart = try member.command("restart", member.name)
             if restart.status != 0 { throw LabError("restart: \(restart.error)") }
-            try herd.until(herd.isWhole, within: Self.patience)
+            try cluster.until(cluster.isWhole, within: Self.timeout)
         }
-        if try herd.primary().name != node.name { throw LabError("the primary has moved") }
+        if try cluster.primary().name != node.name { throw LabError("the primary has moved") }
         var table = Table([
             "", "direct", "HAProxy", "ours", "ours : HAProxy", "processor: HAProxy", "ours", "ours : HAProxy",
         ])
         for load in loads { table.add(try row(load, ways)) }
-        say(table.text)
+        printLine(table.text)
         for way in ways.dropFirst() { try measureIdle(way) }
-        try herd.destroy()
+        try cluster.destroy()
     }
 
     private var loads: [Load] {
         let reads = ["-S", "-M", "prepared"]
         let rounds = runs * Self.roundsPerRun
-        func rate(_ options: [String], _ clients: Int) -> (Door) throws -> (Double, Double) {
-            { door in
-                let result = try PgBench.run(door, options, clients: clients, for: Self.length)
+        func rate(_ options: [String], _ clients: Int) -> (Endpoint) throws -> (Double, Double) {
+            { endpoint in
+                let result = try PgBench.run(endpoint, options, clients: clients, for: Self.length)
                 return (result.perSecond, result.transactions)
             }
         }
@@ -125,25 +126,25 @@ struct ProxyBench {
                 measure: rate(reads, 16), unit: "/s"),
             Load(
                 name: "reads, 1 client", isRate: false, rounds: rounds,
-                measure: { door in
-                    let result = try PgBench.run(door, reads, clients: 1, for: Self.length)
+                measure: { endpoint in
+                    let result = try PgBench.run(endpoint, reads, clients: 1, for: Self.length)
                     return (result.milliseconds * 1000, result.transactions)
                 }, unit: " µs"),
             Load(
                 name: "a connection for each, 8 clients", isRate: true, rounds: rounds,
-                measure: { door in
-                    var door = door
-                    (door.user, door.password) = ("bench", "bench")
-                    return try rate(["-S", "-C"], 8)(door)
+                measure: { endpoint in
+                    var endpoint = endpoint
+                    (endpoint.user, endpoint.password) = ("bench", "bench")
+                    return try rate(["-S", "-C"], 8)(endpoint)
                 }, unit: "/s"),
             Load(
                 name: "COPY of 1 GB", isRate: true, rounds: rounds, measure: copy, unit: " MB/s"),
         ]
     }
 
-    private func copy(_ door: Door) throws -> (Double, Double) {
+    private func copy(_ endpoint: Endpoint) throws -> (Double, Double) {
         let start = Moment.current
-        try door.copyOut("big", within: Self.patience)
+        try endpoint.copyOut("big", within: Self.timeout)
         return (Double(Self.copyMegabytes) / (Moment.current - start).seconds, Double(Self.copyMegabytes))
     }
 
@@ -155,7 +156,7 @@ struct ProxyBench {
             // Nobody is always first.
             for place in ways.indices.map({ ($0 + round) % ways.count }) {
                 let before = try ways[place].processorSeconds()
-                let (figure, work) = try load.measure(ways[place].door)
+                let (figure, work) = try load.measure(ways[place].endpoint)
                 let after = try ways[place].processorSeconds()
                 figures[place].append(figure)
                 costs[place].append((after - before) / work * 1e6)
@@ -182,50 +183,51 @@ struct ProxyBench {
     private func measureIdle(_ way: Way) throws {
         let footprint = { try way.processes.map { Int(try Footprint.proportionalBytes($0)) }.reduce(0, +) }
         let before = try footprint()
-        let sessions = try (0..<Self.idleSessions).map { _ in try Session(way.door, within: .seconds(30)) }
+        let sessions = try (0..<Self.idleSessions).map { _ in try Session(way.endpoint, within: .seconds(30))
+        }
         let bytes = try footprint() - before
         let each = (Double(bytes) / Double(sessions.count) / 1024).rounded(toPlaces: 1)
-        say("  \(way.name): \(each) kB for each of \(sessions.count) idle sessions")
+        printLine("  \(way.name): \(each) kB for each of \(sessions.count) idle sessions")
     }
 
     /// How long after a new primary has opened writes come through the nodes' 5432 again.
     func measureReturns() throws {
-        let herd = try Herd(Herd.Options())
-        try herd.start()
-        try herd.until(herd.isWhole, within: Self.patience)
-        try Writer.prepare(try herd.primary().entrance)
+        let cluster = try Cluster(Cluster.Options())
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Self.timeout)
+        try Writer.prepare(try cluster.primary().entrance)
         var gaps = Series()
         for _ in 0..<runs {
-            try herd.until(herd.isWhole, within: Self.patience)
-            let old = try herd.primary()
-            let others = herd.others(than: old)
+            try cluster.until(cluster.isWhole, within: Self.timeout)
+            let old = try cluster.primary()
+            let others = cluster.others(than: old)
             let writer = Writer(through: others.map(\.entrance))
             try writer.start()
-            try herd.until("writes pass") { writer.count > 100 }
+            try cluster.until("writes pass") { writer.count > 100 }
             let start = Moment.current
             try old.losePower()
-            try herd.until(.primary(isNot: old.name), seenBy: others, within: Self.patience)
+            try cluster.until(.primary(isNot: old.name), seenBy: others, within: Self.timeout)
             let count = writer.count
-            try herd.until("writes come back", within: Self.patience) { writer.count > count + 50 }
+            try cluster.until("writes come back", within: Self.timeout) { writer.count > count + 50 }
             writer.stop()
             let back = Date.now - (Moment.current - writer.longestGap(since: start).until).seconds
             gaps.add(.seconds(back.timeIntervalSince(try opening(seenBy: others[0]))))
             try old.returnPower()
         }
-        say("  from the new primary's opening to the first write of an old client: \(gaps)")
-        let door = try herd.primary().database
+        printLine("  from the new primary's opening to the first write of an old client: \(gaps)")
+        let endpoint = try cluster.primary().database
         let start = Moment.current
         for _ in 0..<10 {
-            try Session(door, within: .seconds(5)).run(
+            try Session(endpoint, within: .seconds(5)).run(
                 "insert into \(SingleWriterWatch.table) values ('bench')")
         }
         let plain = (Moment.current - start) / 10
-        say("  a new session and its write at the primary itself take \(plain.forPeople)")
-        try herd.destroy()
+        printLine("  a new session and its write at the primary itself take \(plain.forPeople)")
+        try cluster.destroy()
     }
 
     /// When the newest primary opened, by the wall clock.
-    private func opening(seenBy node: HerdNode) throws -> Date {
+    private func opening(seenBy node: ClusterNode) throws -> Date {
         struct Event: Decodable {
             var kind: String
             var time: String

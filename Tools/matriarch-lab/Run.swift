@@ -17,7 +17,7 @@ func run() -> Never {
         }
         exit(EXIT_SUCCESS)
     } catch {
-        say("matriarch-lab: \(error)", to: STDERR_FILENO)
+        printLine("matriarch-lab: \(error)", to: STDERR_FILENO)
         exit(EXIT_FAILURE)
     }
 }
@@ -25,7 +25,7 @@ func run() -> Never {
 private let usageExit: Int32 = 64
 
 private func usage() -> Never {
-    say(
+    printLine(
         """
         usage: matriarch-lab demo [--keep]   three nodes on this machine, shown from birth to failover
                matriarch-lab demo --regions  nine nodes in five regions: one is lost, the leadership moves
@@ -38,12 +38,13 @@ private func usage() -> Never {
 
 private func stop() {
     let stopped = Registry.stopLeft()
-    say(stopped.isEmpty ? "no herd of yours was left running" : "stopped: \(stopped.joined(separator: ", "))")
+    printLine(
+        stopped.isEmpty ? "no herd of yours was left running" : "stopped: \(stopped.joined(separator: ", "))")
 }
 
 /// Two plain servers until somebody ends us: what the test of clearing up interrupts.
 private func hold() throws {
     let pair = try PlainPostgresPair(.strangers)
-    say("holding \(pair.directory) \(pair.tag)")
+    printLine("holding \(pair.directory) \(pair.tag)")
     while true { pause() }
 }

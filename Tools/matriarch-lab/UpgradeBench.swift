@@ -6,11 +6,11 @@ struct UpgradeBench {
     var runs: Int
 
     private static let tables = 1000
-    private static let patience = Duration.seconds(600)
+    private static let timeout = Duration.seconds(600)
 
     func measure() throws {
         let new = try PostgresInstallation.installed(try PostgresInstallation.chosen().major + 3)
-        say(
+        printLine(
             "\nSeconds without writes, upgrade to \(new.major), with \(Self.tables) tables; \(runs) runs:"
         )
         var table = Table(["rows a table", "writes away", "pg_upgrade alone", "difference", "ratio"])
@@ -24,49 +24,50 @@ struct UpgradeBench {
             }
             table.add([String(rows)] + cells + [(medians[0] / medians[1]).rounded(toPlaces: 2)])
         }
-        say(table.text)
+        printLine(table.text)
     }
 
     private func run(rows: Int, to new: PostgresInstallation) throws -> (away: Double, alone: Double) {
-        let herd = try Herd(Herd.Options())
-        try herd.start()
-        try herd.until(herd.bearsALoss, within: Self.patience)
-        let primary = try herd.primary()
+        let cluster = try Cluster(Cluster.Options())
+        try cluster.start()
+        try cluster.until(cluster.bearsALoss, within: Self.timeout)
+        let primary = try cluster.primary()
         let session = try Session(primary.database, within: .seconds(10))
         for number in 1...Self.tables {
             try session.run(
                 "create table t\(number) (id serial primary key, note text); insert into t\(number) (note) "
-                    + "select md5(n::text) from generate_series(1, \(rows)) n", within: Self.patience)
+                    + "select md5(n::text) from generate_series(1, \(rows)) n", within: Self.timeout)
         }
         try Writer.prepare(primary.entrance)
-        let alone = try upgradeAlone(copyOf: primary, in: herd, to: new)
+        let alone = try upgradeAlone(copyOf: primary, in: cluster, to: new)
         let writer = Writer(through: [primary.entrance])
         try writer.start()
         let began = Moment.current
         _ = try primary.demand(
             ["upgrade", "--to", String(new.major), "--bin-directory", new.bin, "--yes"],
-            within: Self.patience)
+            within: Self.timeout)
         let count = writer.count
-        try herd.until("writes go on", within: Self.patience) { writer.count > count + 20 }
+        try cluster.until("writes go on", within: Self.timeout) { writer.count > count + 20 }
         writer.stop()
         let away = writer.longestGap(since: began).length.seconds
         guard try writer.lost(readingFrom: primary.entrance).isEmpty else {
             throw LabError("writes are lost")
         }
-        try herd.destroy()
+        try cluster.destroy()
         return (away, alone)
     }
 
     /// With two jobs, as the agent uses them here. The copy and initdb are not counted.
-    private func upgradeAlone(copyOf primary: HerdNode, in herd: Herd, to new: PostgresInstallation) throws
+    private func upgradeAlone(copyOf primary: ClusterNode, in cluster: Cluster, to new: PostgresInstallation)
+        throws
         -> Double
     {
         let (place, old, role) = (primary.directory + "/alone", primary.postgresBin, "matriarch_admin")
         func shell(_ script: String) throws {
-            let words = herd.machine.asPostgres + ["sh", "-ec", "cd \(place); export LC_ALL=C; \(script)"]
-            try Tool.run(words, within: Self.patience)
+            let words = cluster.machine.asPostgres + ["sh", "-ec", "cd \(place); export LC_ALL=C; \(script)"]
+            try Tool.run(words, within: Self.timeout)
         }
-        try herd.machine.makeDirectory(place)
+        try cluster.machine.makeDirectory(place)
         try shell(
             """
             \(old)/pg_basebackup -D old -c fast -h \(primary.runtimeDirectory) -p 5433 -U \(role)

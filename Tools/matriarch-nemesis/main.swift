@@ -13,7 +13,7 @@ let usage = """
       --minutes  how long; 10
       --seed     which strikes in which order; at random
       --nodes    3, or 5 for more kinds of partitions
-      --only     of: \(Nemesis.strikeNames.joined(separator: ", "))
+      --only     of: \(Nemesis.faultNames.joined(separator: ", "))
                  and of these, which imply --operator:
                  \(Nemesis.operationNames.joined(separator: ", "))
       --loads    of: \(Nemesis.loadNames.joined(separator: ", "))
@@ -28,7 +28,7 @@ let usage = """
     """
 
 func fail(_ text: String, _ code: Int32) -> Never {
-    say("matriarch-nemesis: \(text)", to: STDERR_FILENO)
+    printLine("matriarch-nemesis: \(text)", to: STDERR_FILENO)
     exit(code)
 }
 
@@ -37,7 +37,7 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
     var rest = words
     while let name = rest.popFirst() {
         if name == "--help" {
-            say(usage)
+            printLine(usage)
             exit(0)
         }
         if isSoak, name != "--minutes" { fail("soak takes no \(name); see --help", 64) }
@@ -58,7 +58,7 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         case "--nodes": isTaken = take(Int(value).flatMap { [3, 5].contains($0) ? $0 : nil }, &options.nodes)
         case "--only":
             options.only = Set(value.split(separator: ",").map(String.init))
-            isTaken = options.only.isSubset(of: Nemesis.strikeNames + Nemesis.operationNames)
+            isTaken = options.only.isSubset(of: Nemesis.faultNames + Nemesis.operationNames)
             if !options.only.isDisjoint(with: Nemesis.operationNames) { options.hasOperator = true }
         case "--loads":
             options.loads = Set(value.split(separator: ",").map(String.init))
@@ -85,11 +85,11 @@ guard Machine.isRoot else { fail("network namespaces need root", 77) }
 do {
     if isSoak {
         guard try Soak(minutes: chosen.minutes).run().isEmpty else { exit(1) }
-        say("All is well: nothing has grown beyond its bound")
+        printLine("All is well: nothing has grown beyond its bound")
     } else {
-        say("seed \(chosen.seed)")
+        printLine("seed \(chosen.seed)")
         guard try Nemesis(chosen).run().isEmpty else { exit(1) }
-        say(
+        printLine(
             "All is well: nothing acknowledged was lost, nothing was invented, and one member wrote at a time"
         )
     }

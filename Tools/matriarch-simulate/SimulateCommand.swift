@@ -86,7 +86,7 @@ enum SimulateCommand {
     private static func cost() -> Int32 {
         print("members  sent/s  received/s  leader µs/s  µs per member  other member µs/s")
         for members in [3, 5, 8, 13, 23] {
-            guard let cost = HerdCost.measure(members: members, clock: { ThreadClock.now() }) else {
+            guard let cost = ClusterCost.measure(members: members, clock: { ThreadClock.now() }) else {
                 print("a herd of \(members) did not become whole")
                 return 1
             }

@@ -8,6 +8,7 @@ import sys
 from dataclasses import replace
 
 import plan
+from declared import described
 from job import LOGS
 from report import conclude
 from schedule import Schedule
@@ -49,7 +50,7 @@ def faults_of_plan(names: list[str]) -> list[str]:
     ] + [
         f"scripts/tiers/plan.py names {pattern}, and there is no such test"
         for pattern in sorted(patterns)
-        if not any(re.search(pattern, name) for name in names)
+        if not any(re.search(pattern, described(name)) for name in names)
     ]
 
 

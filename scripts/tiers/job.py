@@ -119,9 +119,9 @@ class Job:
         """Ends a job that hangs, and collects the results of one that has ended."""
         assert self.process is not None
         if self.process.poll() is None:
-            if time.monotonic() - self.began < self.stage.patience * 60:
+            if time.monotonic() - self.began < self.stage.timeout * 60:
                 return False
-            self.failures.append(f"it still ran after {self.stage.patience} minutes")
+            self.failures.append(f"it still ran after {self.stage.timeout} minutes")
             self.stop()
         self.ended = time.monotonic()
         self._read_events()

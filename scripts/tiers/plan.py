@@ -1,13 +1,14 @@
 """Which test runs in which tier (docs/internals/testing.md).
 
-Patterns are searched in the names that `swift test list` prints. A new test joins the tier of its target, unless a
-pattern here moves it. Stages and patterns stand in the order in which they start: the slowest first.
+Patterns are searched in a test's name and tags. A new test joins the tier of its target, unless it declares a tag.
+Stages and patterns stand in the order in which they start: the slowest first.
 """
 
 import os
 import random
 from dataclasses import replace
 
+from declared import tagged
 from job import ROOT
 from stage import COMPUTES, Split, Stage
 
@@ -24,9 +25,25 @@ LEAN = " -debug-info-format none" if os.environ.get("CI") else ""
 
 SETUP = [
     # An optimised build keeps one core busy; the build of the tests gets what is left.
-    Stage("build programs", "scripts/build", minutes=30),
-    Stage("build tests", "swift build --build-tests" + LEAN, share=COMPUTES),
-    Stage("tools", "scripts/dependencies clients", share=1, optional=True),
+    Stage(
+        "build programs",
+        "scripts/build",
+        minutes=30,
+        note="compiles the programs as they are shipped; 3 to 7 minutes at first",
+    ),
+    Stage(
+        "build tests",
+        "swift build --build-tests" + LEAN,
+        share=COMPUTES,
+        note="compiles the tests with what time is left; 8 minutes at first",
+    ),
+    Stage(
+        "tools",
+        "scripts/dependencies clients",
+        share=1,
+        optional=True,
+        note="installs missing Debian packages; a minute at first",
+    ),
     Stage(
         "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
     ),
@@ -68,65 +85,6 @@ SETUP = [
 TESTS_BUILT = ("build tests", "tools")
 ALL_BUILT = (*TESTS_BUILT, "build programs")
 
-# What the long tier takes out of the targets of the other two.
-SLOW_CLUSTERS = (
-    "/LogicalSlotTests/carried",
-    "/RejoinTests/(brokenRecord|outrun)",
-    "/ColdStartTests/(anyOrder|savepoints)",
-    "^ClusterTests.*/CertificateTests/(change|issued|towardsTLS)",
-    "^ClusterTests.*/TLSTests/waitsForAMember",
-    "/SlotHandoverTests/",
-    "^ClusterTests.*/CancelTests/everyKind",
-    "^ClusterTests.*/RotationTests/(files|leaderDies|neverCommitted|withCertificates)",
-    "^ClusterTests.*/JunkTests/",
-    "/MischiefTests/together",
-    "^ClusterTests.*/(Night|Stranger|BrokenPostgres|Truth|FirstLook|OperatorRole)Tests/",
-    "^ClusterTests.*/(Handover|ClientAddress|OddNetwork|OwnFile|Hook|Laboratory)Tests/",
-    "^ClusterTests.*/(Repository|BackupSchedule|Snapshot)Tests/",
-    "^ClusterTests.*/FullDiskTests/troubledStandby",
-    "^ClusterTests.*/HangTests/disk",
-    "^ClusterTests.*/(DiskLimit|Tuning)Tests/",
-    "/ReadinessFaultTests/",
-    "/RuleChangeTests/(randomRules|frozenAgent)",
-    "^ClusterTests.*/(SecurityAdvice|Replacement|MissingDisk)Tests/",
-    "^ClusterTests.*/AdviceTests/(behind|byTheManual|retries)",
-    "/HarmfulSettingsTests/refused",
-    "/SwitchoverWaitTests/(askedThere|refused)",
-)
-# These run Debian's minor versions, which exist of one major version only.
-MINORS = ("/ReadinessFaultTests/(minorUpdate|libraryAndProxy)",)
-BACKUP_FAULTS = (
-    "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)FaultTests/",
-    "/S3Tests/",
-    "/RestoreTests/alone",
-    "^ClusterTests.*/RestoreLifeTests/",
-)
-BACKUPS = (
-    "^ClusterTests.*/(Archive|BackupSchedule|Repository|Restore|Snapshot)Tests/",
-)
-MOVING = ("MovingTests/",)
-UPGRADE = (
-    "^ClusterTests.*/Upgrade(Loss|Content|Failure|Restore|Check|Surroundings|Life)Tests/",
-    "^ClusterTests.*/MajorUpgradeTests/",
-)
-UPGRADE_OF_SLOTS = ("/UpgradeContentTests/logicalSlot",)
-FAILOVER_SLOTS = ("/FailoverSlotTests/",)
-EACH_MISCHIEF = ("/MischiefTests/alone",)
-CROWD = ("/CrowdTests/",)
-REGIONS = ("^ClusterTests.*/RegionTests/", "/LaboratoryTests/regionsDemo")
-CLIENTS = (
-    "/DriverTests/",
-    "/VirtualAddressTests/",
-    "/HandoverTests/pooled",
-    "/BalancerTests/",
-    "^ClusterTests.*/ReplayTests/",
-    "/ApplicationTests/psycopg",
-    "/HookTests/name",
-    "/WebTests/(metrics|page)",
-)
-VERSIONS = ("/VersionTests/", "/RuleChangeTests/twoVersions")
-FIGURES = ("GuardBenchmark/", "PeersMeasurements/")
-
 CLUSTERS = (
     *(
         f"^ClusterTests.*/{suite}Tests/"
@@ -135,55 +93,46 @@ CLUSTERS = (
     "^ClusterTests",
     "^CommandTests",
 )
-STORY = (
-    "/MischiefTests/together",
-    "/ShortStoryTests/",
-    "/CancelTests/cancelledCommitAndFailover",
-)
 ON_POSTGRES = ("^PostgresTests", "^PlatformTests", "^ProxyTests")
 WAITING = (*ON_POSTGRES, "^PeersTests", "^HTTPTests", "^ControlTests")
 SIMULATOR = ("^SimulatorTests",)
-# Searches of the simulators that `make check` leaves out, and those that only the long tier runs.
-SWEEPS = ("AdversaryTests/",)
-LONG_SWEEPS = (
-    "HistoryTests/aHerdComesThrough",
-    "AdversaryTests/norDoManyMore",
-    "^SimulatorTests.ArchiveTests/aLoss",
-    "OutlookTests/theNextLossEndsAsForetold",
-    "MinimiserTests/onlyWhatTheViolationNeedsIsLeft",
-    "^SimulatorTests.(NetworkTrouble|RegionMove)Tests/",
-    "SecurityTests/aLossAtAnyMoment",
-    "ReadinessTests/aLossAtAnyMoment",
-)
-SLOW_ON_POSTGRES = ("^PostgresTests.(Archive|OwnFile|WALPlace)Tests/",)
-FROM_15_ON = ("ArchiveTests/whatTwoPrimariesLeftIsArchivedByALibrary",)
-NOT_AS_ROOT = ("ControlSocketTests/othersMayOnlyLook",)
-MANUAL = ("^PackageTests.ManualTests/",)
 
 WITHOUT_CLUSTER = [
-    Stage("lint", "scripts/lint", share=COMPUTES),
+    Stage(
+        "lint",
+        "scripts/lint",
+        share=COMPUTES,
+        note="checks the format of changed files; 2 minutes at first",
+    ),
     Stage(
         "targets",
         tests=WAITING,
-        without=FIGURES + NOT_AS_ROOT + SLOW_ON_POSTGRES + MOVING,
+        note="real sockets, processes and single Postgres servers; 6 minutes, 1 in `make check`",
+        without=tagged("figures", "unprivileged", "slowOnPostgres", "migration"),
         after=TESTS_BUILT,
         share=1,
     ),
     Stage(
-        "unprivileged", tests=NOT_AS_ROOT, after=TESTS_BUILT, share=1, unprivileged=True
+        "unprivileged",
+        tests=tagged("unprivileged"),
+        after=TESTS_BUILT,
+        share=1,
+        unprivileged=True,
     ),
     Stage(
         "pure",
-        tests=(r"^(?!Package|Cluster|Command)", *MANUAL),
-        without=WAITING + SIMULATOR + LONG_SWEEPS,
+        tests=(r"^(?!Package|Cluster|Command)", *tagged("pure")),
+        without=WAITING + SIMULATOR + tagged("longSweep"),
         split=Split.TARGET,
+        note="scripts, formats and the rules of the tree; 2 minutes",
         after=TESTS_BUILT,
         share=COMPUTES,
     ),
     Stage(
         "simulator",
         tests=SIMULATOR,
-        without=LONG_SWEEPS,
+        note="scenarios in the simulated world; 2 minutes alone, more beside clusters",
+        without=tagged("longSweep"),
         after=TESTS_BUILT,
         share=COMPUTES,
     ),
@@ -193,7 +142,7 @@ WITHOUT_CLUSTER = [
 CHECK = [
     replace(
         stage,
-        without=stage.without + SWEEPS,
+        without=(*stage.without, *tagged("sweep"), "^PostgresTests"),
         variables={"MATRIARCH_BIN": str(ROOT / ".build/debug")},
     )
     for stage in WITHOUT_CLUSTER
@@ -216,12 +165,19 @@ def nemesis(
         isolated=True,
         needs_root=True,
         minutes=minutes + 10,
+        note=f"inflicts faults on a real cluster while clients write; {minutes} min",
     )
 
 
 def simulator(name: str, first: int, count: int) -> Stage:
     command = f".build/release/matriarch-simulate --seeds {first}..{first + count - 1}"
-    return Stage(name, command, after=ALL_BUILT, share=COMPUTES)
+    return Stage(
+        name,
+        command,
+        after=ALL_BUILT,
+        share=COMPUTES,
+        note=f"{count} random histories; 2 seconds each",
+    )
 
 
 def on_major(major: int, stage: Stage) -> Stage:
@@ -236,33 +192,47 @@ def on_major(major: int, stage: Stage) -> Stage:
 clusters = Stage(
     "clusters",
     tests=CLUSTERS,
-    without=(
-        *SLOW_CLUSTERS,
-        *REGIONS,
-        *CLIENTS,
-        *VERSIONS,
-        *FAILOVER_SLOTS,
-        *EACH_MISCHIEF,
-        *CROWD,
-        *BACKUP_FAULTS,
-        *MOVING,
-        *UPGRADE,
+    note="real clusters in network namespaces; 10 minutes",
+    without=tagged(
+        "slow",
+        "regions",
+        "clients",
+        "versions",
+        "failoverSlots",
+        "eachMisconfiguration",
+        "manyMembers",
+        "manyObjects",
+        "backupFaults",
+        "migration",
+        "upgrade",
     ),
     after=ALL_BUILT,
 )
-story = Stage("story", tests=STORY, after=ALL_BUILT)
-slow_clusters = Stage(
-    "slow clusters",
-    tests=SLOW_CLUSTERS,
-    without=CLIENTS + REGIONS + MINORS,
+story = Stage(
+    "story",
+    tests=tagged("story"),
+    note="a short life of a cluster; 1 minute",
     after=ALL_BUILT,
 )
-failover_slots = Stage("failover slots", tests=FAILOVER_SLOTS, after=ALL_BUILT)
-mischief = Stage("mischief", tests=EACH_MISCHIEF, after=ALL_BUILT)
-crowd = Stage("crowd", tests=CROWD, after=ALL_BUILT, alone=True, minutes=30)
-regions = Stage("regions", tests=REGIONS, split=Split.TEST, after=ALL_BUILT, share=3)
+slow_clusters = Stage(
+    "slow clusters",
+    tests=tagged("slow"),
+    without=tagged("clients", "regions", "minorVersions"),
+    after=ALL_BUILT,
+)
+failover_slots = Stage("failover slots", tests=tagged("failoverSlots"), after=ALL_BUILT)
+misconfiguration = Stage(
+    "misconfiguration", tests=tagged("eachMisconfiguration"), after=ALL_BUILT
+)
+crowd = Stage("crowd", after=ALL_BUILT, alone=True, minutes=30)
+regions = Stage(
+    "regions", tests=tagged("regions"), split=Split.TEST, after=ALL_BUILT, share=3
+)
 upgrade = Stage(
-    "upgrade", tests=UPGRADE, without=UPGRADE_OF_SLOTS, after=(*ALL_BUILT, "fetch 18")
+    "upgrade",
+    tests=tagged("upgrade"),
+    without=tagged("slotUpgrade"),
+    after=(*ALL_BUILT, "fetch 18"),
 )
 package = Stage(
     "package", tests=("^PackageTests",), after=(*ALL_BUILT, "Debian image"), share=3
@@ -274,9 +244,15 @@ TEST = [
     replace(
         package,
         name="install",
-        tests=(
-            "InstallationTests/(install|hardening|doctor|readiness|journal|security|power)",
-        ),
+        tests=tagged("installation"),
+        note="installs the package under systemd in a container; 3 minutes",
+    ),
+    Stage(
+        "plain",
+        tests=tagged("plain"),
+        note="a major upgrade, and a move from Patroni; 1 minute",
+        after=(*ALL_BUILT, "fetch 18", "rivals"),
+        share=3,
     ),
     clusters,
     on_major(18, story),
@@ -289,7 +265,7 @@ TEST = [
 
 
 def whole_major(major: int) -> list[Stage]:
-    without = FIGURES + (FROM_15_ON if major < 15 else ())
+    without = tagged("figures") + (tagged("from15") if major < 15 else ())
     postgres = Stage(
         "Postgres", tests=ON_POSTGRES, without=without, after=ALL_BUILT, share=1
     )
@@ -301,40 +277,62 @@ LONG = {
     "clusters": [
         regions,
         slow_clusters,
-        Stage("minor versions", tests=MINORS, after=(*ALL_BUILT, "fetch minors")),
-        Stage("slow on Postgres", tests=SLOW_ON_POSTGRES, after=ALL_BUILT, share=1),
+        Stage(
+            "minor versions",
+            tests=tagged("minorVersions"),
+            after=(*ALL_BUILT, "fetch minors"),
+        ),
+        Stage(
+            "slow on Postgres", tests=tagged("slowOnPostgres"), after=ALL_BUILT, share=1
+        ),
     ],
     "clients": [
-        Stage("clients", tests=CLIENTS, after=(*ALL_BUILT, "vip-manager", "drivers"))
+        Stage(
+            "clients",
+            tests=tagged("clients"),
+            after=(*ALL_BUILT, "vip-manager", "drivers"),
+        )
     ],
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),
-        Stage("backup faults", tests=BACKUP_FAULTS, after=(*ALL_BUILT, "seaweedfs")),
-        on_major(17, Stage("backups", tests=BACKUPS, after=ALL_BUILT)),
+        Stage(
+            "backup faults",
+            tests=tagged("backupFaults"),
+            after=(*ALL_BUILT, "seaweedfs"),
+        ),
+        on_major(17, Stage("backups", tests=tagged("backups"), after=ALL_BUILT)),
     ],
-    "moving": [Stage("moving", tests=MOVING, after=(*ALL_BUILT, "rivals"), share=3)],
+    "moving": [
+        Stage(
+            "moving", tests=tagged("migration"), after=(*ALL_BUILT, "rivals"), share=3
+        )
+    ],
     "upgrade": [
         upgrade,
         on_major(14, replace(upgrade, after=(*ALL_BUILT, "fetch 17"))),
-        on_major(17, replace(upgrade, tests=UPGRADE_OF_SLOTS, without=())),
+        on_major(17, replace(upgrade, tests=tagged("slotUpgrade"), without=())),
     ],
     "14": whole_major(14),
     "16": [on_major(16, story)],
     "17": [on_major(17, failover_slots), on_major(17, story)],
-    "18": [on_major(18, mischief), on_major(18, failover_slots), *whole_major(18)],
+    "18": [
+        on_major(18, misconfiguration),
+        on_major(18, failover_slots),
+        *whole_major(18),
+    ],
     "crowd": [
-        replace(crowd, name="many members", tests=("/CrowdTests/fifty",)),
+        replace(crowd, name="many members", tests=tagged("manyMembers")),
         replace(
             crowd,
             name="many objects",
-            tests=("/CrowdTests/objects",),
+            tests=tagged("manyObjects"),
             variables={"ON_DISK": "1"},
         ),
     ],
     "versions": [
         Stage(
             "versions",
-            tests=VERSIONS,
+            tests=tagged("versions"),
             after=(*ALL_BUILT, "build release"),
             share=3,
             variables={
@@ -360,12 +358,12 @@ LONG = {
             after=(*ALL_BUILT, "fetch minors", "fetch 18"),
         ),
         simulator("fresh simulator seeds", first=SEED, count=500),
-        Stage("sweeps", tests=LONG_SWEEPS, after=TESTS_BUILT, share=COMPUTES),
+        Stage("sweeps", tests=tagged("longSweep"), after=TESTS_BUILT, share=COMPUTES),
     ],
     "figures": [
         Stage(
             "figures",
-            tests=FIGURES,
+            tests=tagged("figures"),
             after=ALL_BUILT,
             alone=True,
             variables={"MATRIARCH_BENCH": "1", "MATRIARCH_MEASURE": "1"},

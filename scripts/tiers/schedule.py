@@ -44,6 +44,8 @@ class Schedule:
                 self._has_passed(name) for name in stage.after
             ):
                 self.queues[stage.name] = self._jobs(stage)
+                if stage.note and self.queues[stage.name]:
+                    print(f"        {stage.name}: {stage.note}", flush=True)
             queue = self.queues.get(stage.name, [])
             while queue and self._has_room(stage):
                 queue[0].start()

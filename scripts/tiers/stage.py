@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass, field
 from enum import Enum
 
+from declared import described
+
 # A share says how much of the machine a job needs, in sixths of two cores. A job without a share only
 # computes: it runs under SCHED_IDLE, on what the others leave.
 COMPUTES = 0
@@ -39,9 +41,11 @@ class Stage:
     optional: bool = False
     variables: dict[str, str] = field(default_factory=dict)
     minutes: int = 15
+    # Printed when it begins: what it does, and how long that usually takes on two cores.
+    note: str = ""
 
     @property
-    def patience(self) -> int:
+    def timeout(self) -> int:
         """After so many minutes a job counts as hung. One that computes may wait for all the others."""
         return 240 if self.share == COMPUTES else self.minutes
 
@@ -73,9 +77,13 @@ class Stage:
 
 
 def rank(name: str, patterns: tuple[str, ...]) -> int | None:
-    """The place of the first pattern that is found in a test's name."""
+    """The place of the first pattern that is found in a test's name and tags."""
     return next(
-        (place for place, pattern in enumerate(patterns) if re.search(pattern, name)),
+        (
+            place
+            for place, pattern in enumerate(patterns)
+            if re.search(pattern, described(name))
+        ),
         None,
     )
 

@@ -57,7 +57,7 @@ extension BackupCatalog {
     public static func timelines(in archive: String, _ tool: PgBackRest, isWanted: () -> Bool)
         throws(BackupError) -> [Timeline]
     {
-        let words = [PgBackRest.impatience, "repo-ls", "--filter=history$", archive]
+        let words = [PgBackRest.shortTimeoutOption, "repo-ls", "--filter=history$", archive]
         return try tool.run(words, within: PgBackRest.briefLimit, isWanted: isWanted).split(separator: "\n")
             .compactMap { WALNames.timeline(ofHistory: String($0)) }
     }

@@ -40,7 +40,7 @@ public struct CatalogReport: Hashable, Codable, Sendable {
             catalog.versions.flatMap(\.spans).sorted { $0.from.time < $1.from.time }, catalog.gaps
         )
         (foreignTimelines, major) = (catalog.foreignTimelines, Int(catalog.version))
-        (gap, unfinished, archiveFailure) = (catalog.trouble, catalog.unfinished, archive?.failure)
+        (gap, unfinished, archiveFailure) = (catalog.failure, catalog.unfinished, archive?.failure)
         next = status.schedule.next(after: catalog, at: now).map { Next(type: $0.kind, time: $0.time) }
         if gap != nil, let time = next?.time, time > now { next = Next(type: .differential, time: now) }
         overdue = status.schedule.overdue(catalog.record, at: now)

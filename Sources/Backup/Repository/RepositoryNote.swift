@@ -36,7 +36,7 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
         do { try Files.replaceDurably(file, Array(try JSONEncoder().encode(self))) } catch {
             throw BackupError("\(file) can't be written: \(error)")
         }
-        let words = [PgBackRest.impatience, "archive-push", file]
+        let words = [PgBackRest.shortTimeoutOption, "archive-push", file]
         try tool.run(words, within: PgBackRest.briefLimit, isWanted: isWanted)
     }
 }

@@ -130,7 +130,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         }
         let file = "\(bench.directory)/\(SecureRandom.key().prefix(8)).trial"
         try Files.overwrite(file, Array(stanza.utf8))
-        try bench.run([PgBackRest.impatience, "archive-push", file], within: PgBackRest.briefLimit)
+        try bench.run([PgBackRest.shortTimeoutOption, "archive-push", file], within: PgBackRest.briefLimit)
     }
 
     private func confirm(_ instance: PostgresInstance) throws {
@@ -147,7 +147,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             Deadline.pause(.milliseconds(100))
         }
         do throws(BackupError) {
-            try tool.run([PgBackRest.impatience, "--archive-timeout=60", "check"], within: .seconds(70))
+            try tool.run(
+                [PgBackRest.shortTimeoutOption, "--archive-timeout=60", "check"], within: .seconds(70))
         } catch {
             // With this status pgBackRest says only that no segment has come.
             throw BackupError((error.status == 82 ? PushScript(tool).lastError : nil) ?? error.description)
@@ -170,7 +171,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     }
 
     private func create(_ name: String, _ bench: PgBackRest) throws {
-        let arguments = [PgBackRest.impatience, "--no-online", "stanza-create"]
+        let arguments = [PgBackRest.shortTimeoutOption, "--no-online", "stanza-create"]
         do { try tool(for: name, bench).run(arguments, within: PgBackRest.briefLimit) } catch let error
             as BackupError where error.status == 28
         {
@@ -182,7 +183,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let tool = try tool(for: name, bench)
         // The stop concerns only the trial's own locks.
         try tool.run(["stop"], within: PgBackRest.briefLimit)
-        try tool.run([PgBackRest.impatience, "--force", "stanza-delete"], within: PgBackRest.briefLimit)
+        try tool.run(
+            [PgBackRest.shortTimeoutOption, "--force", "stanza-delete"], within: PgBackRest.briefLimit)
     }
 }
 

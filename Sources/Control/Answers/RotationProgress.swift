@@ -3,7 +3,7 @@ public enum RotatedRole: String, Sendable {
     case `operator` = "operator"
     case replication = "replication"
 
-    public static func objection(to word: String) -> String {
+    public static func refusal(to word: String) -> String {
         "password rotate: '\(word)' must be operator or replication; for other roles use `alter role`"
     }
 }
@@ -19,21 +19,21 @@ public struct RotationProgress: Codable, Equatable, Sendable {
     /// A file of the configuration that the agent has left as it was.
     public var outdatedFile: String?
     /// Why a file was not written.
-    public var trouble: String?
+    public var failure: String?
 
     private enum CodingKeys: String, CodingKey {
         case file
         case isStored = "stored"
         case fingerprint
         case outdatedFile = "outdated_file"
-        case trouble
+        case failure = "trouble"
     }
 
     public init(
         file: String? = nil, isStored: Bool, fingerprint: String? = nil, outdatedFile: String? = nil,
-        trouble: String? = nil
+        failure: String? = nil
     ) {
         (self.file, self.isStored, self.fingerprint) = (file, isStored, fingerprint)
-        (self.outdatedFile, self.trouble) = (outdatedFile, trouble)
+        (self.outdatedFile, self.failure) = (outdatedFile, failure)
     }
 }

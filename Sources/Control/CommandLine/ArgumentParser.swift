@@ -38,7 +38,7 @@ public enum ArgumentParser {
     /// words. What is none of our commands may be a habit from patronictl or repmgr.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         do { return try parseOwn(arguments) } catch {
-            guard let translation = try HabitTranslation.of(arguments) else { throw error }
+            guard let translation = try ForeignCommandTranslation.of(arguments) else { throw error }
             let parsed = try parseOwn(translation.arguments)
             guard case .run(var invocation) = parsed else { return parsed }
             invocation.assumptions = translation.assumptions
@@ -154,7 +154,7 @@ public enum ArgumentParser {
         }
         let typed = words.prefix(2).joined(separator: " ")
         let names = CommandTable.all.flatMap { [$0.name] + $0.aliases }
-        let inGroup = (names + HabitTable.all.flatMap(\.names)).filter {
+        let inGroup = (names + ForeignCommandTable.all.flatMap(\.names)).filter {
             $0.hasPrefix((words.first ?? "") + " ")
         }
         if !inGroup.isEmpty {

@@ -109,7 +109,7 @@ struct PatroniKeys {
     func paths(below prefix: String = "") -> [String] {
         let sections = ["postgresql", "restapi", "bootstrap", "authentication"]
         return rest.sorted { $0.key < $1.key }.flatMap { key, value -> [String] in
-            guard sections.contains(key) else { return [prefix + KeyFate.shown(key)] }
+            guard sections.contains(key) else { return [prefix + KeyMapping.shown(key)] }
             if value == .null { return [] }
             return value.entries.map { PatroniKeys(rest: $0).paths(below: "\(prefix)\(key).") } ?? [
                 prefix + key

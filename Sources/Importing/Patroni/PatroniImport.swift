@@ -30,8 +30,8 @@ struct PatroniImport {
         durability()
         parameters()
         methods()
-        Self.apply(PatroniFates.local + PatroniFates.common, to: &local, prefix: "", &result)
-        Self.apply(PatroniFates.dynamic + PatroniFates.common, to: &dynamic, prefix: prefix, &result)
+        Self.apply(PatroniMappings.local + PatroniMappings.common, to: &local, prefix: "", &result)
+        Self.apply(PatroniMappings.dynamic + PatroniMappings.common, to: &dynamic, prefix: prefix, &result)
         for path in local.paths() + dynamic.paths(below: prefix) {
             result.remark(.unknown, path, "Check what it did for you.")
         }
@@ -39,7 +39,7 @@ struct PatroniImport {
     }
 
     private static func apply(
-        _ fates: [KeyFate], to keys: inout PatroniKeys, prefix: String, _ result: inout Translation
+        _ fates: [KeyMapping], to keys: inout PatroniKeys, prefix: String, _ result: inout Translation
     ) {
         for fate in fates {
             for key in fate.keys {
@@ -134,7 +134,7 @@ struct PatroniImport {
         _ = local.take("tags")
         var tags: [String] = []
         let mayFailOver = theirs["nofailover"].map { !$0.isTruthy }
-        let origin = "from the tags " + theirs.keys.sorted().map(KeyFate.shown).joined(separator: ", ")
+        let origin = "from the tags " + theirs.keys.sorted().map(KeyMapping.shown).joined(separator: ", ")
         for word in ["nofailover", "nosync", "noloadbalance", "clonefrom"] {
             guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
             tags.append(word)
@@ -143,7 +143,7 @@ struct PatroniImport {
             }
         }
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
-            let path = "tags." + KeyFate.shown(key)
+            let path = "tags." + KeyMapping.shown(key)
             if key == "failover_priority", let priority = value.integer {
                 // In Patroni, nofailover goes before the priority.
                 result.setPriority(mayFailOver == true ? max(priority, 1) : priority, of: path, in: &tags)
@@ -164,7 +164,7 @@ struct PatroniImport {
     }
 
     private static func label(_ key: String, _ value: YAML) -> String? {
-        guard let text = value.text?.trimmed, !text.isEmpty, !key.isEmpty, KeyFate.shown(key) == key,
+        guard let text = value.text?.trimmed, !text.isEmpty, !key.isEmpty, KeyMapping.shown(key) == key,
             !["priority", "failover_priority"].contains(key),
             !["pass", "secret", "token", "key"].contains(where: { key.lowercased().contains($0) }),
             !text.unicodeScalars.contains(where: { $0 == "," || $0 == "@" || $0.isUnprintable })
@@ -175,7 +175,7 @@ struct PatroniImport {
     /// The machines of the DCS are taken for members only if this member is one of them.
     private mutating func peers(secretFile: String?) {
         var found: [(hosts: [String], origin: String)] = []
-        for store in PatroniFates.stores {
+        for store in PatroniMappings.stores {
             let key = store == "raft" ? "partner_addrs" : "hosts"
             let hosts = (source.local[store]?.entries?[key]?.words ?? []).map { entry in
                 Endpoint(String(entry.split { $0 == "/" || $0 == "@" }.last ?? "")).hosts
@@ -238,7 +238,7 @@ struct PatroniImport {
         let key = "postgresql.parameters"
         for (path, value) in [(key, local.take(key)), (prefix + key, dynamic.take(key))] {
             guard let value else { continue }
-            let names = (value.entries ?? [:]).keys.sorted().map(KeyFate.shown).joined(separator: ", ")
+            let names = (value.entries ?? [:]).keys.sorted().map(KeyMapping.shown).joined(separator: ", ")
             result.remark(
                 .adopted, "\(path) (\(names))",
                 "matriarch adopt --check lists those that will differ. Later: matriarch config set KEY=VALUE")
@@ -260,9 +260,9 @@ struct PatroniImport {
         let lists = ["create_replica_methods", "create_replica_method"]
         let named = [source.local, source.dynamic].flatMap { all in
             lists.flatMap { all["postgresql"]?.entries?[$0]?.words ?? [] }
-        }.filter { !$0.isEmpty && !$0.contains(".") && KeyFate.shown($0) == $0 }
+        }.filter { !$0.isEmpty && !$0.contains(".") && KeyMapping.shown($0) == $0 }
         let keys = (lists + named).map { "postgresql." + $0 }.joined(separator: " ")
-        let fates = [KeyFate(.noCounterpart, keys, PatroniFates.cloning)]
+        let fates = [KeyMapping(.noCounterpart, keys, PatroniMappings.cloning)]
         Self.apply(fates, to: &local, prefix: "", &result)
         Self.apply(fates, to: &dynamic, prefix: prefix, &result)
         if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil

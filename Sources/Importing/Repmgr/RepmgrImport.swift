@@ -34,7 +34,7 @@ struct RepmgrImport {
         result.suggestPasswordFile(for: "The role postgres")
         result.suggest(
             "node_kind", "witness", "On a witness ONLY. It runs no Postgres, so adopt nothing there")
-        for fate in RepmgrFates.all {
+        for fate in RepmgrMappings.all {
             for key in fate.keys {
                 guard let value = rest.removeValue(forKey: key) else { continue }
                 let number = fate.kind == .timer ? Int(value).map { " = \($0)" } : nil
@@ -42,7 +42,7 @@ struct RepmgrImport {
             }
         }
         for key in rest.keys.sorted() {
-            result.remark(.unknown, KeyFate.shown(key), "Check what it did for you.")
+            result.remark(.unknown, KeyMapping.shown(key), "Check what it did for you.")
         }
         return result
     }

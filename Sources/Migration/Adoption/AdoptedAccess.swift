@@ -42,10 +42,10 @@ struct AdoptedAccess {
 
     func examine(into report: inout AdoptionReport) {
         do {
-            let objections = try HBARule.all(in: rules.text).compactMap { rule in
-                ClientRules.objection(to: rule).map { located(AccessError(line: rule.line.number, $0)) }
+            let refusals = try HBARule.all(in: rules.text).compactMap { rule in
+                ClientRules.refusal(to: rule).map { located(AccessError(line: rule.line.number, $0)) }
             }
-            guard objections.isEmpty else { return report.obstacles += objections }
+            guard refusals.isEmpty else { return report.obstacles += refusals }
             let client = try ClientRules(rules: rules.text, ident: ident?.text ?? "")
             try client.check(on: old.version)
             _ = try ClientClasses(client.rules, try OwnNetworks.read())

@@ -113,7 +113,7 @@ struct FormerServer {
         let arguments = ["-C", name, "-D", defaultDirectory] + ManagedSettings.asArguments(given + place)
         do { return String(try old.run("postgres", arguments, limit: 30).dropLast()) } catch {
             throw PostgresError.refused(
-                "Postgres can't read \(file)", PostgresInstance.complaint(in: "\(error)"))
+                "Postgres can't read \(file)", PostgresInstance.errorMessage(in: "\(error)"))
         }
     }
 

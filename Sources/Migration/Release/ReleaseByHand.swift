@@ -9,7 +9,7 @@ public struct ReleaseByHand {
     private let member: ReleasedMember
     private let state: DurableState
 
-    private static let patience = Duration.seconds(3)
+    private static let timeout = Duration.seconds(3)
     private static let doing = "this data would start as a primary"
 
     public init(_ member: ReleasedMember, _ state: DurableState) {
@@ -98,7 +98,7 @@ public struct ReleaseByHand {
         ]
         let question = "select pg_is_in_recovery(), timeline_id from pg_control_checkpoint()"
         do {
-            let limit = Deadline.after(Self.patience)
+            let limit = Deadline.after(Self.timeout)
             let row = try Session.open(parameters, until: limit).query(question, until: limit).first
             guard row?[0] == "t", let timeline = row?[1].flatMap({ Timeline($0) }) else {
                 return "a primary answers there"
@@ -113,7 +113,7 @@ public struct ReleaseByHand {
             guard let socket = try? Sockets.connect(to: address) else { return false }
             defer { close(socket) }
             var wait = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
-            return poll(&wait, 1, Int32(patience.milliseconds)) > 0 && Sockets.connectionError(socket) == nil
+            return poll(&wait, 1, Int32(timeout.milliseconds)) > 0 && Sockets.connectionError(socket) == nil
         }
     }
 }

@@ -50,7 +50,7 @@ struct ReleasedSettings {
         // A standby had this level for the case of a promotion that nobody ordered.
         all += try entries(in: ManagedSettings.fileName).filter { entry in
             (entry.key != "synchronous_commit" || !names.isEmpty)
-                && !WriteBar.settings.contains { $0.key == entry.key }
+                && !ReadOnlyMode.settings.contains { $0.key == entry.key }
         }
         if member.staysPrimary { all += try entries(in: SettingOverrides.fileName) }
         for argument in try ManagedSettings(instance: instance).arguments {

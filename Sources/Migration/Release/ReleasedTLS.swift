@@ -37,7 +37,7 @@ struct ReleasedTLS {
     private mutating func issue(_ security: Security, _ own: OperatorTLS, _ member: ReleasedMember) throws {
         let authority = ClusterAuthority(security.keys)
         let plan = try TLSPlan(security.tls, own, member.plain, isRunning: false)
-        notes += plan.complaints
+        notes += plan.failures
         settings = [("ssl", "on")]
         // Postgres does not start with these files when they are of no use.
         if plan.settings["ssl_crl_file"] != nil { settings += [("ssl_ca_file", ""), ("ssl_crl_file", "")] }

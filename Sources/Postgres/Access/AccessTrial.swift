@@ -3,11 +3,16 @@ public import Supervision
 
 /// Whether the Postgres of this node would take new access rules. Tried before anything is changed.
 public struct AccessTrial: Hashable, Codable, Sendable {
-    public var objection: AccessError?
+    public var refusal: AccessError?
     /// Why the rules could not be tried.
     public var obstacle: String?
     /// What the rules would do that the operator may not expect.
     public var warnings: [AccessError] = []
+
+    private enum CodingKeys: String, CodingKey {
+        case refusal = "objection"
+        case obstacle, warnings
+    }
 
     public init(obstacle: String? = nil) { self.obstacle = obstacle }
 }
@@ -41,7 +46,7 @@ extension PostgresInstance {
             trial.warnings = client.rules.compactMap { warning(about: $0, client) } + reachWarnings(client)
             if isPooled, policy.dependsOnAddress { trial.warnings.append(Self.poolerWarning) }
         } catch let error as AccessError {
-            trial.objection = error
+            trial.refusal = error
         } catch { trial.obstacle = "\(error)" }
         return trial
     }

@@ -14,7 +14,7 @@ package struct ClientRules {
         }
         rules = try HBARule.all(in: text)
         for rule in rules {
-            if let reason = Self.objection(to: rule) { throw AccessError(line: rule.line.number, reason) }
+            if let reason = Self.refusal(to: rule) { throw AccessError(line: rule.line.number, reason) }
         }
         if rules.isEmpty {
             throw AccessError(
@@ -25,7 +25,7 @@ package struct ClientRules {
             throw error.inIdent
         }
         for map in maps {
-            if let reason = Self.objection(toMap: map) { throw AccessError(line: map.number, reason).inIdent }
+            if let reason = Self.refusal(toMap: map) { throw AccessError(line: map.number, reason).inIdent }
         }
     }
 
@@ -35,7 +35,7 @@ package struct ClientRules {
 
     private static let unread = "a list of names with @ must be read by `matriarch access set`"
 
-    package static func objection(to rule: HBARule) -> String? {
+    package static func refusal(to rule: HBARule) -> String? {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return
@@ -51,7 +51,7 @@ package struct ClientRules {
         return nil
     }
 
-    private static func objection(toMap line: AccessLine) -> String? {
+    private static func refusal(toMap line: AccessLine) -> String? {
         guard line.fields.count == 3, line.fields.allSatisfy({ $0.count == 1 }) else {
             return "the form is MAP SYSTEM-USER ROLE: put a name with spaces or commas in double quotes"
         }

@@ -36,7 +36,7 @@ extension TrialServer {
     /// Not every message of Postgres names its line, so the line is found by bisection.
     private func firstError(_ client: ClientRules, in directory: String) throws -> AccessError? {
         let (hba, ident) = (client.hbaLines, client.identLines)
-        func complaint(aboutFirst count: Int) throws -> String? {
+        func failure(aboutFirst count: Int) throws -> String? {
             // Postgres refuses a pg_hba without rules.
             try Files.replace(
                 directory + "/pg_hba.conf", AccessRules.text(["local all all reject"] + hba.prefix(count)))
@@ -46,12 +46,12 @@ extension TrialServer {
             return try start(in: directory)
         }
         var (good, bad) = (0, hba.count + ident.count)
-        guard var message = try complaint(aboutFirst: bad) else { return nil }
+        guard var message = try failure(aboutFirst: bad) else { return nil }
         while bad - good > 1 {
             let middle = (good + bad) / 2
             // The rules are known to be wrong, whether or not there is time to find the line.
             let found: String?
-            do { found = try complaint(aboutFirst: middle) } catch {
+            do { found = try failure(aboutFirst: middle) } catch {
                 return AccessError(Self.withoutValues(message))
             }
             if let found { (bad, message) = (middle, found) } else { good = middle }
@@ -79,15 +79,15 @@ extension TrialServer {
         let (lines, isLoaded) = (run.serverLog.split(separator: "\n"), run.failure == nil)
         guard isLoaded || lines.contains(where: { $0.contains("FATAL:  could not load") }) else {
             let fatal = lines.first { $0.contains("FATAL:") }.map {
-                PostgresInstance.complaint(in: String($0))
+                PostgresInstance.errorMessage(in: String($0))
             }
             throw PostgresError.refused("the trial server", fatal ?? "\(run.failure ?? .unknown)")
         }
         // The trial server has no certificate, and Postgres loads a `hostssl` line all the same.
-        let complaint = lines.lazy.compactMap {
+        let failure = lines.lazy.compactMap {
             $0.wholeMatch(of: #/postmaster (?:F0000|2201B) LOG:  (.*)/#)?.1
         }
         .first { !$0.contains("SSL is disabled") }
-        return complaint.map(String.init) ?? (isLoaded ? nil : "Postgres can't load the rule")
+        return failure.map(String.init) ?? (isLoaded ? nil : "Postgres can't load the rule")
     }
 }

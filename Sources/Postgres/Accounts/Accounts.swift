@@ -115,15 +115,15 @@ public struct Accounts {
         guard let role = try findRole(name, doing) else {
             throw PostgresError.refused(doing, "there is no such role")
         }
-        if let refusal = try objection(toDropping: role, doing) { throw refusal }
+        if let error = try refusal(toDropping: role, doing) { throw error }
         // This comes before any change, because one of the databases may refuse connections.
         let elsewhere = try otherDatabases(thatKnow: role)
         for database in elsewhere { _ = try openSession(in: database) }
         try shutOut(role)
         // Objects that the role has created in the meantime would be dropped with its grants.
-        if let refusal = try objection(toDropping: role, doing) {
+        if let error = try refusal(toDropping: role, doing) {
             try letIn(role)
-            throw refusal
+            throw error
         }
         do throws(PostgresError) { try dropGrants(role, elsewhere) } catch {
             try letIn(role)
@@ -149,7 +149,7 @@ public struct Accounts {
         return try Session.open(target, until: Deadline.after(loginTime))
     }
 
-    private func objection(toDropping role: Role, _ doing: String) throws(PostgresError) -> PostgresError? {
+    private func refusal(toDropping role: Role, _ doing: String) throws(PostgresError) -> PostgresError? {
         // Default privileges and user mappings are of no use to others, and can't be given to them.
         let rows = try ask(
             """

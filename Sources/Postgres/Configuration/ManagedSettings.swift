@@ -146,7 +146,7 @@ package struct ManagedSettings {
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
-        let bar: [(String, String)] = configuration.isReadOnly ? WriteBar.settings : []
+        let bar: [(String, String)] = configuration.isReadOnly ? ReadOnlyMode.settings : []
         return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + bar
     }
 

@@ -6,7 +6,7 @@ public import Supervision
 /// anything is changed, with its own program and files.
 public struct SettingsTrial: Hashable, Codable, Sendable {
     /// Why Postgres would refuse the settings, with its own message where it has one.
-    public var objection: String?
+    public var refusal: String?
     /// The settings that take effect only at a restart.
     public var needRestart: [String] = []
     /// The settings that ALTER SYSTEM sets here, which overrides the cluster's values.
@@ -15,6 +15,11 @@ public struct SettingsTrial: Hashable, Codable, Sendable {
     public var unknown: [String] = []
     /// Why no trial server could judge the settings.
     public var obstacle: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case refusal = "objection"
+        case needRestart, overruled, unknown, obstacle
+    }
 
     public init() {}
 }
@@ -37,17 +42,17 @@ extension PostgresInstance {
         within time: Duration
     ) -> SettingsTrial {
         var trial = SettingsTrial()
-        trial.objection = objection(to: settings, isQuorum: isQuorum)
-        if trial.objection == nil { trial.objection = tls.objection(to: settings, reset: reset, at: self) }
+        trial.refusal = refusal(to: settings, isQuorum: isQuorum)
+        if trial.refusal == nil { trial.refusal = tls.refusal(to: settings, reset: reset, at: self) }
         let (server, deadline) = (TrialServer(self, within: time), Deadline.after(time))
         let change = DryStart.Change(set: settings, reset: reset, tls: tls.wanted)
         // During a clone there is no data directory to try the settings with.
-        if trial.objection == nil, change != DryStart.Change(), DryStart.isPossible(at: self) {
-            do { trial.objection = try objection(to: change, by: server) } catch {
+        if trial.refusal == nil, change != DryStart.Change(), DryStart.isPossible(at: self) {
+            do { trial.refusal = try refusal(to: change, by: server) } catch {
                 trial.obstacle = "\(error)"
             }
         }
-        if trial.objection == nil { look(settings.map(\.name) + reset, &trial, until: deadline) }
+        if trial.refusal == nil { look(settings.map(\.name) + reset, &trial, until: deadline) }
         return trial
     }
 
@@ -62,10 +67,10 @@ extension PostgresInstance {
             let former = Files.exists(shared) ? try SettingLine.all(in: shared).compactMap(\.name) : []
             // With any change the trial leaves out the rules that the member last ran with.
             let start = DryStart(server, after: .init(set: settings, reset: former + ["hba_file"]))
-            if let why = try start.failure() ?? objection(toModulesOf: start)
-                ?? objection(toSessionsOf: start, until: server.deadline)
+            if let why = try start.failure() ?? refusal(toModulesOf: start)
+                ?? refusal(toSessionsOf: start, until: server.deadline)
             {
-                trial.objection = "\(name): \(why). If the cluster sets that, run `matriarch config reset`"
+                trial.refusal = "\(name): \(why). If the cluster sets that, run `matriarch config reset`"
                 return trial
             }
             guard let client = try access.map({ try ClientRules($0) }) else { return trial }
@@ -76,24 +81,24 @@ extension PostgresInstance {
             case .unknown(let reason): trial.obstacle = reason
             }
         } catch let error as AccessError {
-            trial.objection = "\(name) can't load \(error). Correct that with `matriarch access set`"
+            trial.refusal = "\(name) can't load \(error). Correct that with `matriarch access set`"
         } catch { trial.obstacle = "\(error)" }
         return trial
     }
 
     /// A fault that the member has without the change too is no objection: it would block other repairs.
-    private func objection(to change: DryStart.Change, by server: TrialServer) throws -> String? {
+    private func refusal(to change: DryStart.Change, by server: TrialServer) throws -> String? {
         let start = DryStart(server, after: change)
         if let failure = try start.failure() {
             let present = try DryStart(server).failure()
             let isReset = change.set.isEmpty && change.tls == nil
             if present == nil || failure != present && !isReset { return failure }
         }
-        return objection(toModulesOf: start) ?? objection(toSessionsOf: start, until: server.deadline)
+        return refusal(toModulesOf: start) ?? refusal(toSessionsOf: start, until: server.deadline)
     }
 
     /// Postgres loads these libraries long after its start, and then looks for one function in each.
-    private func objection(toModulesOf start: DryStart) -> String? {
+    private func refusal(toModulesOf start: DryStart) -> String? {
         let libraries = Libraries(self, path: start.values["dynamic_library_path"])
         let modules = [
             ("jit_provider", "$libdir/", "_PG_jit_provider_init", "JIT provider"),
@@ -111,9 +116,9 @@ extension PostgresInstance {
         return nil
     }
 
-    private func objection(to settings: [PostgresSetting], isQuorum: Bool) -> String? {
+    private func refusal(to settings: [PostgresSetting], isQuorum: Bool) -> String? {
         for setting in settings {
-            if let why = objection(to: setting) { return "\(setting.name): \(why)" }
+            if let why = refusal(to: setting) { return "\(setting.name): \(why)" }
         }
         if isQuorum {
             do { try checkWaitingCommits() } catch { return error.description }
@@ -126,11 +131,13 @@ extension PostgresInstance {
         let managed: [String]
         do { managed = try ManagedSettings(instance: self).arguments } catch { return error.description }
         let arguments = ["-D", dataDirectory] + managed + given + ["-C", "data_directory"]
-        do { _ = try run("postgres", arguments, limit: 10) } catch { return Self.complaint(in: "\(error)") }
+        do { _ = try run("postgres", arguments, limit: 10) } catch {
+            return Self.errorMessage(in: "\(error)")
+        }
         return nil
     }
 
-    private func objection(to setting: PostgresSetting) -> String? {
+    private func refusal(to setting: PostgresSetting) -> String? {
         if ManagedSettings(instance: self).manages(setting.name) || Self.placement.contains(setting.name) {
             return "matriarchd sets it itself, as failover depends on it"
         }
@@ -151,7 +158,7 @@ extension PostgresInstance {
     }
 
     /// "… FATAL:  invalid value …" without the time, the process and the exit code before it.
-    package static func complaint(in text: String) -> String {
+    package static func errorMessage(in text: String) -> String {
         let parts = text.split(separator: " | ").map { line in
             ["FATAL:  ", "HINT:  ", "DETAIL:  "].compactMap { line.firstRange(of: $0)?.upperBound }.first
                 .map { String(line[$0...]) } ?? String(line)
@@ -160,7 +167,7 @@ extension PostgresInstance {
     }
 
     /// A library that fails when a session loads it keeps everybody out. A start does not tell.
-    private func objection(toSessionsOf start: DryStart, until deadline: Int64) -> String? {
+    private func refusal(toSessionsOf start: DryStart, until deadline: Int64) -> String? {
         guard Self.ofLogins.contains(where: start.change.touches) else { return nil }
         // If logins fail without the settings too, only the files tell something.
         guard (try? openSession(until: deadline)) != nil else {

@@ -48,11 +48,11 @@ extension PostgresInstance {
         do { text = try run("postgres", ["--version"], limit: 10) } catch {
             throw PreflightFailure(description: "\(error)")
         }
-        if let objection = Self.objection(toRelease: text) { throw objection }
+        if let refusal = Self.refusal(toRelease: text) { throw refusal }
     }
 
     /// - Parameter text: what `postgres --version` says.
-    package static func objection(toRelease text: String) -> PreflightFailure? {
+    package static func refusal(toRelease text: String) -> PreflightFailure? {
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)\.(\d+)/#),
             let major = Int(match.1), let minor = Int(match.2),
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least

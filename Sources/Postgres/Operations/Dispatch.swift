@@ -45,8 +45,8 @@ extension OperationContext {
         case .clone(let plan): try verified.cloneFiles.withLock { _ in try Clone(plan: plan).run(in: self) }
         case .rewind(let plan): try Rewind(plan: plan).run(in: self)
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
-        case .tendSlots(let care):
-            try TendSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
+        case .maintainSlots(let care):
+            try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)

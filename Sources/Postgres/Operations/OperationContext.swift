@@ -11,7 +11,7 @@ struct OperationContext {
     let tell: @Sendable (OperationMessage) -> Void
     /// The lane's own status query, whose session may serve the next operation too.
     let statusQuery: StatusQuery
-    var parcels: ParcelSource?
+    var catalogArchives: CatalogArchiveSource?
 
     var gate: Gate { Gate(instance: instance) }
     var settings: ManagedSettings { ManagedSettings(instance: instance) }

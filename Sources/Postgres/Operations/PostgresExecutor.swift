@@ -21,10 +21,10 @@ public final class PostgresExecutor {
     private let upgrade: OperationLane
     private let verified = Verified()
     private var running: [JobID: Cancellation] = [:]
-    /// Ends the `ArchiveRest` that may be running.
+    /// Ends the `LeftoverWAL` that may be running.
     private var rest = Cancellation()
     /// How a standby gets the primary's files in a major upgrade.
-    public var parcels: ParcelSource?
+    public var catalogArchives: CatalogArchiveSource?
 
     public init(
         instance: PostgresInstance, guardEndpoint: GuardEndpoint, loop: EventLoop,
@@ -63,7 +63,7 @@ public final class PostgresExecutor {
         // that waits for standbys asks for close polling itself.
         let isBackground = order.kind.lane != .foreground
         if !isBackground { poller.hurry() }
-        if Self.endsArchiveRest(order) { rest.cancel() }
+        if Self.endsLeftoverWAL(order) { rest.cancel() }
         let lane =
             switch order.kind.lane {
             case .foreground: foreground
@@ -74,7 +74,7 @@ public final class PostgresExecutor {
             }
         do {
             let work = lane.work(
-                order, instance, guardEndpoint, verified, parcels, cancellation, forwarder.tell)
+                order, instance, guardEndpoint, verified, catalogArchives, cancellation, forwarder.tell)
             try lane.thread.submit(work) { [weak self] outcome in
                 self?.running[job] = nil
                 if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
@@ -93,8 +93,8 @@ public final class PostgresExecutor {
         }
     }
 
-    /// `ArchiveRest` needs `pg_wal` as the former primary has left it.
-    private static func endsArchiveRest(_ order: PostgresOrder) -> Bool {
+    /// `LeftoverWAL` needs `pg_wal` as the former primary has left it.
+    private static func endsLeftoverWAL(_ order: PostgresOrder) -> Bool {
         switch order {
         case .follow, .freeze: false
         default: order.kind.lane == .foreground
@@ -110,7 +110,7 @@ public final class PostgresExecutor {
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified, cancellation: rest,
                 tell: { _ in }, statusQuery: StatusQuery(instance))
-            ArchiveRest(context: context).run(names)
+            LeftoverWAL(context: context).run(names)
         }
         do { try archive.thread.submit(work, then: {}) } catch {
             Log.info("the unarchived WAL files are left to the primary", [("reason", error.description)])
@@ -170,14 +170,14 @@ private final class OperationLane: @unchecked Sendable {
 
     func work(
         _ order: PostgresOrder, _ instance: PostgresInstance, _ guardEndpoint: GuardEndpoint,
-        _ verified: Verified, _ parcels: ParcelSource?,
+        _ verified: Verified, _ catalogArchives: CatalogArchiveSource?,
         _ cancellation: Cancellation, _ tell: @escaping @Sendable (OperationMessage) -> Void
     ) -> @Sendable () -> PostgresOutcome {
         { [self] in
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified,
                 cancellation: cancellation, tell: tell,
-                statusQuery: statusQuery, parcels: parcels)
+                statusQuery: statusQuery, catalogArchives: catalogArchives)
             defer { if !keepsSession { statusQuery.disconnect() } }
             return context.outcome(of: order)
         }

@@ -2,7 +2,7 @@ public import Supervision
 
 extension PgBackRest {
     /// A command that only looks at the repository gives up on a silent server after 15 s.
-    package static let impatience = "--io-timeout=15"
+    package static let shortTimeoutOption = "--io-timeout=15"
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
 
@@ -15,7 +15,7 @@ extension PgBackRest {
     package func allStanzas() throws(BackupError) -> [String] {
         var names: Set<String> = []
         for part in ["archive", "backup"] {
-            let listing = try run([Self.impatience, "repo-ls", part], within: Self.briefLimit)
+            let listing = try run([Self.shortTimeoutOption, "repo-ls", part], within: Self.briefLimit)
             names.formUnion(listing.split(separator: "\n").map(String.init))
         }
         return names.sorted()

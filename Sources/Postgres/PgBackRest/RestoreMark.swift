@@ -11,11 +11,11 @@ public struct RestoreMark: Hashable, Codable, Sendable {
     public var failure: String?
 
     /// The longest wait for the archiver.
-    public static let patience = Duration.seconds(40)
+    public static let timeout = Duration.seconds(40)
 
     /// Has the local primary commit, end its segment and archive it. Blocks.
     public init(on instance: PostgresInstance) throws {
-        let deadline = Deadline.after(Self.patience)
+        let deadline = Deadline.after(Self.timeout)
         let session = try instance.openSession(until: Deadline.after(.seconds(5)))
         func row(_ statement: String, _ values: [String] = []) throws -> [String] {
             try session.query(statement, values, until: deadline + 2_000_000_000).first?.map { $0 ?? "" }

@@ -10,7 +10,7 @@ public final class ClientFinder {
     let loop: EventLoop
     private let rest: Duration
     private var hangUp: TimerID?
-    private var complaint = Complaint()
+    private var warning = ThrottledWarning()
 
     /// - Parameter rest: how long a session is kept after a question: one cancel is often followed by more.
     public init(instance: PostgresInstance, loop: EventLoop, rest: Duration = .seconds(10))
@@ -63,13 +63,13 @@ public final class ClientFinder {
                 switch result {
                 case .success(let answer): done(answer)
                 case .failure(let error):
-                    complaint.say(
+                    warning.log(
                         "a client's session can't be looked up", [("error", error.description)])
                     done(nil)
                 }
             }
         } catch {
-            complaint.say(
+            warning.log(
                 "the lookup of a client's session could not be queued", [("error", error.description)])
             done(nil)
         }

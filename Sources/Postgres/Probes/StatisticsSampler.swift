@@ -34,7 +34,7 @@ public final class StatisticsSampler: Sendable {
         fileprivate var session: Session?
         /// The answers to costly questions, by their statements.
         fileprivate var answers: [String: (answer: Answer, until: Int64)] = [:]
-        fileprivate var complaint = Complaint()
+        fileprivate var warning = ThrottledWarning()
     }
 
     public struct Answer: Sendable {
@@ -121,7 +121,7 @@ public final class StatisticsSampler: Sendable {
                 answers.append(kept.answer)
                 continue
             }
-            let answer = try ask(question, session, &memory.complaint)
+            let answer = try ask(question, session, &memory.warning)
             if question.isCostly {
                 memory.answers[question.statement] = (
                     answer, BootClock.now() + answer.took * Self.restsForEach
@@ -133,14 +133,14 @@ public final class StatisticsSampler: Sendable {
     }
 
     private func ask(
-        _ question: Question, _ session: Session, _ complaint: inout Complaint
+        _ question: Question, _ session: Session, _ warning: inout ThrottledWarning
     ) throws(PostgresError) -> Answer {
         let began = BootClock.now()
         var rows: [[String?]] = []
         do { rows = try session.query(question.statement, until: Deadline.after(Self.timeout)).cells } catch {
             // One that takes too long must not cost the others.
             guard case .server = error.kind, !session.isBroken else { throw error }
-            complaint.say("some metrics are missing", [("error", error.description)])
+            warning.log("some metrics are missing", [("error", error.description)])
         }
         return Answer(rows: rows, took: BootClock.now() - began)
     }

@@ -23,9 +23,9 @@ final class StatusQuery {
     private var replayWatch = ReplayWatch()
     /// Whether the last query found a primary with work for `PrimaryUpkeep`.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
-    private var refusalComplaint = Complaint()
-    private var silenceComplaint = Complaint()
-    private var answerComplaint = Complaint()
+    private var refusalWarning = ThrottledWarning()
+    private var silenceWarning = ThrottledWarning()
+    private var answerWarning = ThrottledWarning()
 
     /// The time for one query, including a new session.
     static let budget = Duration.seconds(2)
@@ -81,7 +81,7 @@ final class StatusQuery {
             // An old session may have been ended by somebody: only a new one tells.
             if isOld, let report = try? ask(postmaster) { return remember(report) }
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
-            answerComplaint.say("the result of the status query can't be parsed", [("error", "\(error)")])
+            answerWarning.log("the result of the status query can't be parsed", [("error", "\(error)")])
             return remember(running(.starting, postmaster))
         }
     }
@@ -263,7 +263,7 @@ final class StatusQuery {
         case .server(let state) where state.isAuthorization || state == .tooManyConnections:
             // Postgres is alive but refuses the agent. That is for the operator to repair, and no reason to
             // fail over.
-            refusalComplaint.say("the agent can't query Postgres", [("error", error.description)])
+            refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             unansweredSince = nil
             return remember(running(roleOnDisk, postmaster, error))
         case .unreachable where last?.state != .primary && last?.state != .standby:
@@ -274,10 +274,10 @@ final class StatusQuery {
         unansweredSince = since
         guard Duration.nanoseconds(BootClock.now() - since) >= Self.timeout else { return nil }
         if case .server(let state) = error.kind, !state.isOfTheServer, !error.isDamage {
-            refusalComplaint.say("the agent can't query Postgres", [("error", error.description)])
+            refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             return remember(running(roleOnDisk, postmaster, error))
         }
-        silenceComplaint.say("Postgres does not answer", [("error", error.description)])
+        silenceWarning.log("Postgres does not answer", [("error", error.description)])
         return remember(running(.unresponsive, postmaster, error))
     }
 

@@ -11,7 +11,7 @@ package struct TLSPlan {
     /// Changes to postgresql.auto.conf, which wins over every file; a nil value is a reset.
     private(set) var alterations: [(name: String, value: String?)] = []
     /// The operator's files that are not used, and what happens instead.
-    package private(set) var complaints: [String] = []
+    package private(set) var failures: [String] = []
 
     private let files: TLSFiles
 
@@ -35,7 +35,7 @@ package struct TLSPlan {
         settings["ssl_cert_file"] = pair?.certificate ?? files.server
         settings["ssl_key_file"] = pair?.key ?? files.server
         do { otherAuthorities = try own.authorities() } catch {
-            complaints.append("\(error). Until then Postgres accepts no certificate of an application")
+            failures.append("\(error). Until then Postgres accepts no certificate of an application")
             settings["ssl_crl_file"] = ""
         }
         let replaced = pair == nil ? OperatorTLS.replaceable : ["ssl_ca_file"]
@@ -48,10 +48,10 @@ package struct TLSPlan {
         do { return try own.pair() } catch {
             let loaded = keepsLoaded ? SettingLine.operatorValues(in: files.settings) : [:]
             if let certificate = loaded["ssl_cert_file"], let key = loaded["ssl_key_file"] {
-                complaints.append("\(error). Until then Postgres keeps the certificate that it has loaded")
+                failures.append("\(error). Until then Postgres keeps the certificate that it has loaded")
                 return OperatorTLS.Pair(certificate: certificate, key: key)
             }
-            complaints.append("\(error). Until then clients see the agents' certificate")
+            failures.append("\(error). Until then clients see the agents' certificate")
             return nil
         }
     }
@@ -88,7 +88,7 @@ extension PostgresInstance {
         guard let stage = TLSFiles(self).state?.stage else { return [] }
         let remedy = "repair the file or the setting, then: select pg_reload_conf()"
         do {
-            return try TLSPlan(stage, OperatorTLS(self), self, isRunning: true).complaints.map {
+            return try TLSPlan(stage, OperatorTLS(self), self, isRunning: true).failures.map {
                 Finding(.warning, "certificate", $0, remedy: remedy)
             }
         } catch { return [Finding(.warning, "certificate", "\(error)", remedy: "restart matriarchd")] }

@@ -16,8 +16,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         }
     }
 
-    func objection(to settings: [PostgresSetting], reset: [String], at instance: PostgresInstance) -> String?
-    {
+    func refusal(to settings: [PostgresSetting], reset: [String], at instance: PostgresInstance) -> String? {
         let touched = (settings.map(\.name) + reset).filter { $0.hasPrefix("ssl") }
         // During a clone there are no files to go by.
         guard wanted != nil || !touched.isEmpty, Files.exists(instance.data("postgresql.conf")) else {
@@ -42,10 +41,10 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             return "ssl_key_file has a passphrase, so Postgres could load no new certificate: set "
                 + "ssl_passphrase_command_supports_reload=on, or use a key without one"
         }
-        return instance.replicationTLS == nil ? objectionWithoutAgents(own) : nil
+        return instance.replicationTLS == nil ? refusalWithoutAgents(own) : nil
     }
 
-    private func objectionWithoutAgents(_ own: OperatorTLS) -> String? {
+    private func refusalWithoutAgents(_ own: OperatorTLS) -> String? {
         guard own.isOn else {
             guard isNeededByRules else { return nil }
             return

@@ -66,12 +66,12 @@ struct TuningWatch {
     private static let interval = Duration.seconds(10)
 
     private var nextLook: Int64 = 0
-    private var complaint = Complaint()
+    private var warning = ThrottledWarning()
 
     mutating func hasDrifted(_ instance: PostgresInstance) -> Bool {
         guard Deadline.isPast(nextLook) else { return false }
         do { if try TuningFile(instance: instance).isOutdated() { return true } } catch {
-            complaint.say("the size of this machine can't be read", [("error", "\(error)")])
+            warning.log("the size of this machine can't be read", [("error", "\(error)")])
         }
         nextLook = Deadline.after(Self.interval)
         return false

@@ -20,7 +20,7 @@ struct Conversion {
         let control = try ControlData.read(instance)
         var record = try files.begin(plan, on: control, needing: UpgradeCheck.programs)
         let source = try UpgradeSource(of: instance)
-        if let obstacle = source.objections.first(where: { $0.severity == .alarm }) {
+        if let obstacle = source.refusals.first(where: { $0.severity == .alarm }) {
             throw PostgresError.refused(obstacle.text, obstacle.remedy ?? "")
         }
         let settings = source.neededSettings + source.recordedSettings + ScratchCluster.quietSettings
@@ -69,7 +69,7 @@ struct Conversion {
         let failure = try new.upgrade(from: files.oldSettings, of: instance, context.cancellation)
         if let failure { throw PostgresError.refused("pg_upgrade fails", failure) }
         record.stage.system = try ControlData.read(new.instance).systemIdentifier
-        try Parcel(files: files, major: plan.programs.major).pack(after: control)
+        try CatalogArchive(files: files, major: plan.programs.major).pack(after: control)
         try files.flush()
         try files.advance(&record, to: .converted)
     }

@@ -75,13 +75,13 @@ public struct UpgradeCheck: Sendable {
     {
         let programs = try newPrograms(of: major, in: directory)
         let source = try readSource()
-        if rehearses { report.findings += try source.objections + archiveObjections(source) }
+        if rehearses { report.findings += try source.refusals + archiveRefusals(source) }
         try removeLeftovers()
         try checkRoom(for: source)
         let new = try ScratchCluster("new", beside: instance, programs: programs, like: source)
         if hasBackups { try checkBackupProgram(for: new.instance) }
         report.findings += try new.running { session in
-            let lacks = UpgradeLacks(source: source, new: new, session: session)
+            let lacks = MissingFeatures(source: source, new: new, session: session)
             return try lacks.onThisMember() + (rehearses ? lacks.origins(after: instance.version) : [])
         }
         guard rehearses, report.obstacles.isEmpty else { return }
@@ -126,7 +126,7 @@ public struct UpgradeCheck: Sendable {
     }
 
     /// The WAL of the old version can't be archived after the upgrade, so the archiver is tried now.
-    private func archiveObjections(_ source: UpgradeSource) throws -> [Finding] {
+    private func archiveRefusals(_ source: UpgradeSource) throws -> [Finding] {
         guard source.archives, let failure = try RestoreMark(on: instance).failure else { return [] }
         let remedy = "repair the archive first: the upgrade would lose the WAL that waits"
         return [Finding(.alarm, "archive", failure, remedy: remedy)]

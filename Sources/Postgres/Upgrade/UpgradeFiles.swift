@@ -20,7 +20,7 @@ struct UpgradeFiles {
     /// Holds nothing but the settings with which pg_upgrade starts the old data.
     var oldSettings: String { place.directory + "/old" }
     /// What the primary has packed for the standbys, or what a standby has fetched.
-    var parcel: String { place.directory + "/parcel" }
+    var catalogArchive: String { place.directory + "/parcel" }
     private var recordFile: String { place.directory + "/stage" }
 
     /// Nil when there is none.

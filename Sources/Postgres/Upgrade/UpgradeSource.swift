@@ -24,7 +24,7 @@ struct UpgradeSource {
     let libraries: [(setting: String, list: String, place: String)]
     let subscriptions: Int
     /// What a copy of the schema does not show.
-    let objections: [Finding]
+    let refusals: [Finding]
     /// The databases that use each extension.
     private(set) var extensions: [String: [String]] = [:]
     private(set) var catalogBytes: UInt64 = 0
@@ -85,7 +85,7 @@ struct UpgradeSource {
         ).map { ($0[0], $0[1]) }
         libraries = try rows(Self.librariesQuestion).map { ($0[0], $0[1], $0[2]) }
         subscriptions = try rows("select subname from pg_subscription").count
-        objections = try UpgradeObjections(session: session).all()
+        refusals = try UpgradeRefusals(session: session).all()
         for name in try rows("select datname from pg_database where datallowconn and datconnlimit <> -2")
             .joined().sorted()
         {

@@ -24,7 +24,7 @@ struct UpgradeStep {
         case .relink(let member): try alone { try relink(from: member) }
         case .install: try alone(install)
         case .tidy: try alone { if try files.record(of: plan) != nil { try files.discard() } }
-        case .tend(let analyzes, let policy): try tend(analyzes: analyzes, policy)
+        case .maintain(let analyzes, let policy): try maintain(analyzes: analyzes, policy)
         }
     }
 
@@ -33,7 +33,7 @@ struct UpgradeStep {
         try context.requireStopped("linking the files")
         let control = try ControlData.read(instance)
         var record = try files.begin(plan, on: control, needing: ["postgres", "pg_controldata"])
-        try Parcel(files: files, major: plan.programs.major).unpack(on: control) {
+        try CatalogArchive(files: files, major: plan.programs.major).unpack(on: control) {
             try fetch($0, from: member)
         }
         // Whatever happens from here on, this data cannot start as a primary.
@@ -41,20 +41,22 @@ struct UpgradeStep {
         var new = instance
         new.binDirectory = record.programs
         record.stage.system = try ControlData.read(new, directory: files.newData).systemIdentifier
-        try Files.removeTree(files.parcel)
+        try Files.removeTree(files.catalogArchive)
         try files.flush()
         try files.advance(&record, to: .relinked)
     }
 
     private func fetch(_ name: String, from member: MemberID) throws {
         let doing = "fetching \(name) from \(member)"
-        guard let source = context.parcels else { throw PostgresError.refused(doing, "there is no link") }
+        guard let source = context.catalogArchives else {
+            throw PostgresError.refused(doing, "there is no link")
+        }
         var offset: UInt64 = 0
         while true {
             try context.cancellation.check(doing)
-            let piece = try source(member, ParcelPiece(upgrade: plan.id, name: name, offset: offset))
-            _ = try Files.append("\(files.parcel)/\(name)", piece)
-            if piece.count < ParcelPiece.bytes { return }
+            let piece = try source(member, CatalogArchivePiece(upgrade: plan.id, name: name, offset: offset))
+            _ = try Files.append("\(files.catalogArchive)/\(name)", piece)
+            if piece.count < CatalogArchivePiece.bytes { return }
             offset += UInt64(piece.count)
         }
     }
@@ -88,7 +90,7 @@ struct UpgradeStep {
         while true {
             do throws(BackupError) {
                 try tool.run(
-                    [PgBackRest.impatience, "--no-online", "stanza-upgrade"], within: .seconds(120),
+                    [PgBackRest.shortTimeoutOption, "--no-online", "stanza-upgrade"], within: .seconds(120),
                     isWanted: { !context.cancellation.isCancelled })
                 return
             } catch {
@@ -99,7 +101,7 @@ struct UpgradeStep {
     }
 
     /// A repository that can't be reached does not delay the statistics, and they are gathered once.
-    private func tend(analyzes: Bool, _ policy: BackupPolicy?) throws {
+    private func maintain(analyzes: Bool, _ policy: BackupPolicy?) throws {
         let repository = Result {
             if let policy { try tellRepository(policy) }
         }

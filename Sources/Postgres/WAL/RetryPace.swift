@@ -17,7 +17,7 @@ struct RetryPace {
     private var soundSince: Int64?
     /// What the file holds, where that is known. The inner nil is the managed value.
     private var written: Int??
-    private var complaint = Complaint()
+    private var warning = ThrottledWarning()
 
     init(_ instance: PostgresInstance) { self.instance = instance }
 
@@ -46,6 +46,6 @@ struct RetryPace {
             }
             if isChanged { try Postmaster.find(instance)?.signal(SIGHUP) }
             written = .some(wanted)
-        } catch { complaint.say("wal_retrieve_retry_interval can't be changed", [("error", "\(error)")]) }
+        } catch { warning.log("wal_retrieve_retry_interval can't be changed", [("error", "\(error)")]) }
     }
 }

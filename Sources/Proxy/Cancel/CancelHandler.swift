@@ -29,8 +29,8 @@ final class CancelHandler: @unchecked Sendable {
     let loop: EventLoop
     var workers: [Worker] = []
     weak var control: ControlSocket?
-    private var complaint = Complaint()
-    private var encryptedComplaint = Complaint()
+    private var warning = ThrottledWarning()
+    private var encryptedWarning = ThrottledWarning()
     private var lastHoldID: UInt64 = 0
     /// Proxies that did not answer the last request for a hold in time.
     var silentPeers: Set<SocketAddress> = []
@@ -93,7 +93,7 @@ final class CancelHandler: @unchecked Sendable {
     }
 
     func complainOfEncryptedCancel() {
-        encryptedComplaint.say(
+        encryptedWarning.log(
             "a TLS connection is closed: it may carry a cancel that cannot be made safe now"
         )
     }
@@ -109,7 +109,7 @@ final class CancelHandler: @unchecked Sendable {
                     ServerConnection(server: cancel.primary.address, client: client), cancel, workers[...])
             case .client(nil): cancel.worker.decide(cancel.session, .nowhere)
             default:
-                complaint.say("a cancel request is dropped: its session could not be identified")
+                warning.log("a cancel request is dropped: its session could not be identified")
                 cancel.worker.decide(cancel.session, .nowhere)
             }
         }

@@ -22,8 +22,8 @@ public final class ProxyServer {
     private var unixListener: UnixListener?
     private var isPaused = false
     private var isPacking = false
-    private var pauseComplaint = Complaint()
-    private var socketComplaint = Complaint()
+    private var pauseWarning = ThrottledWarning()
+    private var socketWarning = ThrottledWarning()
 
     /// The listeners of one entrance and the workers that serve them.
     private struct ListenerGroup {
@@ -94,7 +94,7 @@ public final class ProxyServer {
             listenerGroups[.socket]?.listeners = [group.listener]
             try watch(group.listener, .socket)
         } catch {
-            socketComplaint.say("there is no unix socket for clients yet", [("error", "\(error)")])
+            socketWarning.log("there is no unix socket for clients yet", [("error", "\(error)")])
             loop.at(BootClock.now() + Limit.socketRetry) { [weak self] in self?.openSocket() }
         }
     }
@@ -201,7 +201,7 @@ public final class ProxyServer {
     /// Leaves new clients in the kernel's queue for a moment, instead of spinning on an accept that cannot
     /// succeed.
     private func pause(_ why: String) {
-        pauseComplaint.say("new connections have to wait", [("reason", why)])
+        pauseWarning.log("new connections have to wait", [("reason", why)])
         if isPaused { return }
         isPaused = true
         watchListeners()

@@ -43,15 +43,15 @@ final class Worker: @unchecked Sendable {
     private var sweepTimer: TimerID?
     /// The session that tries to connect while `isFailing` is set.
     private var prober: UInt64?
-    private var connectComplaint = Complaint()
-    private var refusalComplaint = Complaint()
-    private var headerComplaint = Complaint()
+    private var connectWarning = ThrottledWarning()
+    private var refusalWarning = ThrottledWarning()
+    private var headerWarning = ThrottledWarning()
     private var failedLogins = FailedLogins()
     /// The sessions whose held reply waits for replication: those that the pending question covers, and those
     /// that came later.
     private var unreplicated: (asked: [Unreplicated], next: [Unreplicated]) = ([], [])
     private typealias Unreplicated = (session: UInt64, reply: HeldReply)
-    private var replicationComplaint = Complaint()
+    private var replicationWarning = ThrottledWarning()
 
     init(
         at entrance: Entrance, options: ProxyOptions, counters: Counters, cancelHandler: CancelHandler,
@@ -226,7 +226,7 @@ final class Worker: @unchecked Sendable {
         let now = BootClock.now()
         if !isFailing { failingSince = now }
         if now - failingSince >= 500_000_000 {
-            connectComplaint.say("a server cannot be reached", [("error", error)])
+            connectWarning.log("a server cannot be reached", [("error", error)])
         }
         (isFailing, obstacle) = (true, error)
         armRetry()
@@ -373,7 +373,7 @@ final class Worker: @unchecked Sendable {
     }
 
     func notReplicated() {
-        replicationComplaint.say(
+        replicationWarning.log(
             "a session is cut: a commit that was cancelled may not be on enough synchronous standbys")
     }
 
@@ -392,7 +392,7 @@ final class Worker: @unchecked Sendable {
             do {
                 try loop.watch(endpoint.fd, interest, handler)
             } catch {
-                connectComplaint.say("a connection cannot be watched", [("error", "\(error)")])
+                connectWarning.log("a connection cannot be watched", [("error", "\(error)")])
                 return false
             }
         } else {
@@ -404,12 +404,12 @@ final class Worker: @unchecked Sendable {
 
     func refused(_ refusal: Refusal) {
         if let kind = refusal.kind { count(kind) }
-        refusalComplaint.say("a client was refused", [("reason", refusal.message)])
+        refusalWarning.log("a client was refused", [("reason", refusal.message)])
     }
 
     func refusedHeader(from peer: SocketAddress?, _ why: String) {
         count(.malformed)
-        headerComplaint.say(
+        headerWarning.log(
             "a connection that claims to be another proxy is refused",
             [("from", peer?.word ?? "unknown"), ("reason", why)])
     }

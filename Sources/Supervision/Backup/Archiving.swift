@@ -8,7 +8,7 @@ struct Archiving: Sendable {
     static let slowRound = Duration.seconds(5)
     static let idleRound = Duration.seconds(60)
     /// A failure that ends sooner raises no alarm.
-    static let patience = Duration.seconds(10)
+    static let timeout = Duration.seconds(10)
 
     /// Whether the primary archives; nil until a primary has said.
     private(set) var isOn: Bool?
@@ -43,7 +43,7 @@ struct Archiving: Sendable {
         let since = outcome.failure == nil ? nil : lastRound?.failingSince ?? now
         (lastRound, lag) = ((now, outcome.nextAt, since), outcome.lag)
         upTo = Position(timeline: timeline, lsn: outcome.upTo)
-        failure = since.flatMap { now - $0 >= Self.patience ? outcome.failure?.bounded : nil }
+        failure = since.flatMap { now - $0 >= Self.timeout ? outcome.failure?.bounded : nil }
     }
 
     func isRoundDue(written: LSN, at now: Instant) -> Bool {
@@ -55,7 +55,7 @@ struct Archiving: Sendable {
 }
 
 extension Rule {
-    static let tendArchive = Rule(
+    static let maintainArchive = Rule(
         name: "tend-archive",
         why: "The open primary archives the WAL that former primaries did not, and tells how far that is.",
         applies: { node in

@@ -12,7 +12,7 @@ public enum BackupChange: Hashable, Codable, Sendable {
 extension Node {
     /// On the leader: proposes the change (protocol: Archive).
     mutating func judgeBackup(_ change: BackupChange, _ document: ClusterDocument) -> CommandAnswer {
-        if let answer = objection(to: change, document) { return answer }
+        if let answer = refusal(to: change, document) { return answer }
         let next = document.changing(change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
         if switchover.isRunning { return .tryAgain("a switchover is under way") }
@@ -22,14 +22,14 @@ extension Node {
         return CommandAnswer(verdict: .accepted)
     }
 
-    private func objection(to change: BackupChange, _ document: ClusterDocument) -> CommandAnswer? {
+    private func refusal(to change: BackupChange, _ document: ClusterDocument) -> CommandAnswer? {
         switch change {
         case .policy(nil): return nil
         case .policy(let policy?):
             guard policy.repository.bytes <= BackupPolicy.mostBytes else {
                 return .refused("the repository's settings may take at most \(BackupPolicy.mostBytes) bytes")
             }
-            return olderAgentObjection(document)
+            return olderAgentRefusal(document)
         case .found(_, let location), .verified(_, let location):
             guard location != document.backup?.repository.location else { return nil }
             return .refused("\(location) is not the cluster's backup repository any more")

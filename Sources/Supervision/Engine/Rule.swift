@@ -39,8 +39,8 @@ extension Rule {
         Rule(
             name: name, why: why, applies: { $0.writesAsPrimary && find($0) != nil },
             action: { node in
-                guard var document = node.document, let matter = find(node) else { return .wait(nil) }
-                let text = change(&document, matter)
+                guard var document = node.document, let payload = find(node) else { return .wait(nil) }
+                let text = change(&document, payload)
                 return .propose(document, text)
             })
     }

@@ -91,7 +91,7 @@ extension Node {
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return foreign }
         // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
-        if holdsOtherSystem { return isReserve ? nil : upgradeObjection }
+        if holdsOtherSystem { return isReserve ? nil : upgradeRefusal }
         if let position = postgres.report?.position ?? postgres.report?.settled, isOnLostBranch(position) {
             return "its WAL is on a timeline abandoned by `matriarch quorum force`"
         }
@@ -107,8 +107,8 @@ extension Node {
     /// Why this member should not be handed the primary role now, region aside. The boot wait counts here,
     /// but does not bar a member from resuming its own role.
     var unfitToTakeOver: String? {
-        if let why = unfitAnywhere ?? upgradeObjection { return why }
-        if postgres.state == .standby, let why = postgresObjection { return why }
+        if let why = unfitAnywhere ?? upgradeRefusal { return why }
+        if postgres.state == .standby, let why = postgresRefusal { return why }
         guard raft.isBootWaiting else { return nil }
         return TemporaryUnfitness.bootWait.rawValue
             + " and waits for any lease that it granted before to expire"
@@ -145,8 +145,8 @@ extension Node {
         }
         if let failedPromotion { return failedPromotion }
         if isStopping { return "it is being stopped" }
-        if let upgradeObjection { return upgradeObjection }
-        return postgresObjection ?? postgres.report?.unusable ?? healthUnfit ?? startFailure
+        if let upgradeRefusal { return upgradeRefusal }
+        return postgresRefusal ?? postgres.report?.unusable ?? healthUnfit ?? startFailure
     }
 
     /// Why this member stands back after a failed promotion; nil when it does not.
@@ -158,7 +158,7 @@ extension Node {
 
     /// Why a Postgres that runs well must not be promoted: its settings, replay that is paused or delayed on
     /// purpose, or its version.
-    var postgresObjection: String? {
+    var postgresRefusal: String? {
         if let why = postgres.report?.unpromotable { return why }
         return document?.durability.isQuorum == true ? settings.unfitForQuorum : nil
     }

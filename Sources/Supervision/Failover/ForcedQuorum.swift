@@ -81,7 +81,7 @@ extension Node {
     /// Tells the operator to try again while an ordinary election may still succeed and lose nothing.
     private func prematureForce(_ document: ClusterDocument) -> CommandAnswer? {
         if !raft.isForsaken {
-            let left = raft.patienceForLeader - (now - raft.lastHeard)
+            let left = raft.timeoutForLeader - (now - raft.lastHeard)
             let reason =
                 "a leader was heard a moment ago: the others have \(left.milliseconds / 1000 + 1) s "
                 + "to elect one"

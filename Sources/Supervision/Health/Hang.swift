@@ -60,9 +60,9 @@ extension Node {
 
     /// The error that explains this member's other symptoms, for `status`.
     var graveError: String? {
-        let trouble = unwrittenReason ?? postgresFailure ?? hang ?? unkillable
-        guard let loopAdvice else { return trouble }
-        return trouble.map { "\($0); \(loopAdvice)" } ?? loopAdvice
+        let failure = unwrittenReason ?? postgresFailure ?? hang ?? unkillable
+        guard let loopAdvice else { return failure }
+        return failure.map { "\($0); \(loopAdvice)" } ?? loopAdvice
     }
 
     /// A lesser problem of this member: low disk space, a misconfiguration, or refused settings.

@@ -31,8 +31,8 @@ extension Node {
             return .tryAgain("the voters or the synchronous standbys are being changed")
         }
         let others = document.members.filter { $0.id != me }
-        if let objection = others.lazy.compactMap(objectionToRelease).first { return objection }
-        if let objection = olderAgentObjection(document) { return objection }
+        if let refusal = others.lazy.compactMap(refusalToRelease).first { return refusal }
+        if let refusal = olderAgentRefusal(document) { return refusal }
         let standbys = others.filter { $0.kind == .data }.map(\.id.name)
         let lines =
             ["\(me) becomes a plain primary"]
@@ -47,7 +47,7 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)
     }
 
-    private func objectionToRelease(_ member: Member) -> CommandAnswer? {
+    private func refusalToRelease(_ member: Member) -> CommandAnswer? {
         guard isReachable(member.id), let report = report(of: member.id)?.report else {
             return .refused(
                 "\(member.id) can't be reached: bring it back, or remove it if it is gone for good "

@@ -60,7 +60,7 @@ struct LocalPostgres: Sendable {
     }
 
     mutating func configured(_ configuration: ManagedConfiguration, _ outcome: PostgresOutcome) {
-        guard outcome.result.trouble == nil else { return }
+        guard outcome.result.failure == nil else { return }
         (applied, securedAt, configuredAt) = (configuration, nil, outcome.report.position)
         if case .secured(let lsn) = outcome.result { securedAt = lsn }
     }

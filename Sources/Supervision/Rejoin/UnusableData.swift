@@ -22,9 +22,9 @@ extension Rule {
 extension Node {
     /// Raises one alarm for a data problem that no rule can fix, so that it shows outside `status` too.
     mutating func alarmOnUnusableData() {
-        let trouble = foreignSystem ?? postgres.report?.unusable
-        guard announcer.changed(dataError: trouble) else { return }
-        if let trouble { record(.dataUnusable, .alarm, "\(me): \(trouble)") }
+        let failure = foreignSystem ?? postgres.report?.unusable
+        guard announcer.changed(dataError: failure) else { return }
+        if let failure { record(.dataUnusable, .alarm, "\(me): \(failure)") }
     }
 
     var foreignSystem: String? {

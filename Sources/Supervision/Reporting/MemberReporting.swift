@@ -63,7 +63,7 @@ extension Node {
     }
 
     /// Why this standby could not take over, although it follows the primary.
-    private var standbyObstacle: String? { postgres.state == .standby ? postgresObjection : nil }
+    private var standbyObstacle: String? { postgres.state == .standby ? postgresRefusal : nil }
 
     /// The role under which others find this node: primary while clients may write here. Nil while the role
     /// is unknown, as after the agent starts beside a running Postgres, or while the node becomes primary.

@@ -53,7 +53,7 @@ extension Node {
         let lines: [String]
         switch change {
         case .add(let command):
-            if let objection = objection(to: command, document) { return objection }
+            if let refusal = refusal(to: command, document) { return refusal }
             next.scheduled = (document.scheduled + [command]).sorted { $0.at < $1.at }
             lines = ["a \(command.text) is scheduled"]
         case .abort(let kind, let member):
@@ -75,7 +75,7 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: lines)
     }
 
-    private func objection(to command: ScheduledCommand, _ document: ClusterDocument) -> CommandAnswer? {
+    private func refusal(to command: ScheduledCommand, _ document: ClusterDocument) -> CommandAnswer? {
         if let id = command.member {
             guard let member = document.member(id) else { return .refused("\(id) is not a member") }
             if member.kind == .witness { return .refused("\(id) is a witness: it runs no Postgres") }
@@ -92,6 +92,6 @@ extension Node {
                     + "`matriarch \(other.kind.rawValue) --abort`"
             )
         }
-        return olderAgentObjection(document)
+        return olderAgentRefusal(document)
     }
 }

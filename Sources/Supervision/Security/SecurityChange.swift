@@ -33,14 +33,14 @@ extension Node {
         if !raft.canPropose { return .tryAgain("another change of the cluster is being committed") }
         let next = changed(document, by: change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
-        if change != .access(nil), let answer = objection(to: change, document) { return answer }
+        if change != .access(nil), let answer = refusal(to: change, document) { return answer }
         record(.security, .notice, "\(change.summary) (asked by command)")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: [change.summary])
     }
 
-    private func objection(to change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer? {
-        if let answer = olderAgentObjection(document) { return answer }
+    private func refusal(to change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer? {
+        if let answer = olderAgentRefusal(document) { return answer }
         switch change {
         case .access(let policy?)
         where policy.rules.utf8.count + policy.ident.utf8.count > AccessPolicy.mostBytes:
@@ -64,7 +64,7 @@ extension Node {
 
     /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
     /// not heard counts as such an agent only in a cluster that has never used any of this.
-    func olderAgentObjection(_ document: ClusterDocument) -> CommandAnswer? {
+    func olderAgentRefusal(_ document: ClusterDocument) -> CommandAnswer? {
         for member in document.members.map(\.id) where member != me {
             guard let report = report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }

@@ -56,20 +56,20 @@ extension Rule {
             guard node.armedEpoch == nil else { return .disarm }
             let reserve = node.view.upgrade?.phase == .rolledBack ? node.view.upgrade?.reserve : nil
             return .release(
-                to: node.restartCandidate ?? reserve, "\(node.me): \(node.upgradeObjection ?? "")")
+                to: node.restartCandidate ?? reserve, "\(node.me): \(node.upgradeRefusal ?? "")")
         })
 
     static let keepReserve = Rule(
         name: "keep-reserve",
         why: "One standby keeps the old data, stopped, for `matriarch upgrade rollback`.",
         applies: { $0.isReserve && !$0.isLeader },
-        action: { .wait($0.upgradeObjection ?? $0.postgres.report?.unusable ?? "its data can't be read") })
+        action: { .wait($0.upgradeRefusal ?? $0.postgres.report?.unusable ?? "its data can't be read") })
 
     static let cloneOtherSystem = Rule(
         name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",
         applies: { $0.holdsOtherSystem && !$0.isReserve },
         action: { node in
-            let reason = node.upgradeObjection ?? ""
+            let reason = node.upgradeRefusal ?? ""
             guard node.isSourceReachable else { return .wait("\(reason), and no primary is open to clone") }
             var record = node.cloningRecord
             record.divergence = nil

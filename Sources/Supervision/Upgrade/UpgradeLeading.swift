@@ -12,7 +12,7 @@ extension Rule {
             switch plan.step {
             case .convert: return node.isStopping || node.ledUpgrade == nil || node.upgradeObstacle != nil
             case .relink: return node.isStopping || plan.id != node.view.upgrade?.id || !node.isRelinkWanted
-            case .prepare, .install, .undo, .tend, .tidy: return false
+            case .prepare, .install, .undo, .maintain, .tidy: return false
             }
         },
         action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade does not go on here") })
@@ -81,23 +81,23 @@ extension Rule {
             guard let obstacle = node.reserveObstacle else {
                 return .propose(document.rollingBackVersion(), "")
             }
-            guard node.now - node.listensSince >= node.upgradePatience else { return .wait(obstacle) }
+            guard node.now - node.listensSince >= node.upgradeTimeout else { return .wait(obstacle) }
             return node.advanceUpgrade(to: .switched) { $0.failure = obstacle }
         })
 
-    static let tendUpgrade = Rule(
+    static let maintainUpgrade = Rule(
         name: "tend-upgrade",
         why: "After a change of version the planner needs statistics, and the repository the new version.",
         applies: { node in
             guard let upgrade = node.view.upgrade, upgrade.former != nil, !upgrade.isTended else {
                 return false
             }
-            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.tendUpgrade)
+            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.maintainUpgrade)
         },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
-            guard node.upgrading.hasTended else {
-                return node.upgradeOrder(.tend(analyzes: upgrade.isInForce, node.document?.backup))
+            guard node.upgrading.hasMaintained else {
+                return node.upgradeOrder(.maintain(analyzes: upgrade.isInForce, node.document?.backup))
             }
             let isOver = upgrade.phase == .switched && upgrade.reserve == nil
             return node.advanceUpgrade(to: isOver ? .finished : upgrade.phase) { $0.isTended = true }
@@ -109,7 +109,7 @@ extension Node {
     static let relinkTimeout = Duration.seconds(300)
 
     /// How long an upgrade waits for a member that does not answer.
-    fileprivate var upgradePatience: Duration { max(raft.timings.lease * 3, .seconds(10)) }
+    fileprivate var upgradeTimeout: Duration { max(raft.timings.lease * 3, .seconds(10)) }
 
     fileprivate var listensSince: Instant { max(upgrading.since, leadership?.startedAt ?? now) }
 
@@ -139,7 +139,7 @@ extension Node {
             if isAlive { return nil }
             if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
             let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
-            return waited < upgradePatience
+            return waited < upgradeTimeout
                 ? nil : standbysBehindStop.first.map { "\($0) lacks the last WAL" }
         case .relinking where now - upgrading.since >= Node.relinkTimeout:
             return standbysToRelink.first.map { "\($0) has not relinked in time" }
@@ -148,7 +148,7 @@ extension Node {
     }
 
     private func obstacle(at member: MemberID, _ upgrade: MajorUpgrade) -> String? {
-        guard let heard = report(of: member), now - heard.at < upgradePatience else {
+        guard let heard = report(of: member), now - heard.at < upgradeTimeout else {
             return "\(member) does not answer"
         }
         if heard.report.dataState != .valid { return "\(member) \(heard.report.dataState.condition)" }
@@ -158,7 +158,7 @@ extension Node {
 
     /// A standby that does not stream at the stop would miss the last WAL.
     fileprivate var awaitsRestartingStandby: Bool {
-        now - upgrading.since < upgradePatience
+        now - upgrading.since < upgradeTimeout
             && view.upgrade?.awaited.contains { report(of: $0)?.report.streaming == false } == true
     }
 

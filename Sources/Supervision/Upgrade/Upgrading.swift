@@ -10,7 +10,7 @@ struct Upgrading: Sendable {
     /// Why a step towards the new data failed here. It is not tried again in this upgrade.
     private(set) var failure: String?
     /// This primary has brought statistics and the backup repository up to date.
-    private(set) var hasTended = false
+    private(set) var hasMaintained = false
     /// Why its last attempt at that failed.
     private(set) var tendingFailure: String?
 
@@ -28,18 +28,18 @@ struct Upgrading: Sendable {
         return true
     }
 
-    mutating func finished(_ plan: UpgradePlan, trouble: String?) {
+    mutating func finished(_ plan: UpgradePlan, failure reason: String?) {
         guard plan.id == known?.id else { return }
         switch plan.step {
-        case .prepare, .convert, .relink: failure = trouble
-        case .tend(let analyzes, _):
-            hasTended = trouble == nil && analyzes == (known?.phase != .rolledBack)
-            tendingFailure = trouble?.bounded
+        case .prepare, .convert, .relink: failure = reason
+        case .maintain(let analyzes, _):
+            hasMaintained = reason == nil && analyzes == (known?.phase != .rolledBack)
+            tendingFailure = reason?.bounded
         case .install, .undo, .tidy: break
         }
     }
 
-    mutating func systemChanged() { (hasTended, tendingFailure) = (false, nil) }
+    mutating func systemChanged() { (hasMaintained, tendingFailure) = (false, nil) }
 }
 
 /// What the rules ask about an upgrade and the local data.
@@ -94,7 +94,7 @@ extension Node {
     }
 
     /// Why an upgrade keeps this member from being promoted; nil when none does.
-    var upgradeObjection: String? {
+    var upgradeRefusal: String? {
         guard holdsOtherSystem, !mustInstall else { return nil }
         if isReserve { return "it keeps the old data until `matriarch upgrade finish`" }
         let change = view.upgrade?.phase == .rolledBack ? "rollback" : "upgrade"
@@ -136,7 +136,7 @@ extension Node {
     }
 
     mutating func concludeUpgradeStep(_ plan: UpgradePlan, _ outcome: PostgresOutcome) {
-        upgrading.finished(plan, trouble: outcome.result.trouble)
+        upgrading.finished(plan, failure: outcome.result.failure)
         if plan.step == .install, outcome.result == .done { jobs.dataReplaced() }
     }
 }

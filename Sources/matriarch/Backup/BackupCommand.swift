@@ -16,7 +16,7 @@ struct BackupCommand {
     private func list() -> ExitCode {
         // Longer than the agent lets a reading of the repository take.
         conversation.show(CatalogReport.self, silence: .seconds(3600)) {
-            StandardOutput.say(lines: BackupListView($0, now: WallClock.now().seconds).lines)
+            StandardOutput.write(lines: BackupListView($0, now: WallClock.now().seconds).lines)
         }
     }
 
@@ -27,11 +27,11 @@ struct BackupCommand {
             each: { progress, _ in
                 hasBegun = progress != nil
                 guard let progress, !invocation.wantsJSON else { return }
-                StandardOutput.say(story.text(for: progress, at: BootClock.now() / 1_000_000_000))
+                StandardOutput.write(story.text(for: progress, at: BootClock.now() / 1_000_000_000))
             })
         let code = reply.then { last in
             guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }
-            if invocation.wantsJSON { StandardOutput.say(jsonOf: last) }
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: last) }
             return .done
         }
         guard code == .unreachable, hasBegun else { return code }

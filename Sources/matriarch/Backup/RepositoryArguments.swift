@@ -55,7 +55,7 @@ struct RepositoryArguments {
             guard lines.count == 1 else {
                 throw bad("passphrase-file", "the passphrase must be its only line")
             }
-            if let why = Self.objection(toSecret: lines[0]) {
+            if let why = Self.refusal(toSecret: lines[0]) {
                 throw bad("passphrase-file", "the passphrase \(why)")
             }
             change.options.append(Option(Name.cipher, "aes-256-cbc"))
@@ -115,7 +115,7 @@ struct RepositoryArguments {
         return text.split(whereSeparator: \.isNewline).map(String.init)
     }
 
-    private static func objection(toSecret text: String) -> String? {
+    private static func refusal(toSecret text: String) -> String? {
         PasswordText.problem(with: text)?.replacing("libpq may drop", with: "pgBackRest drops")
     }
 
@@ -146,7 +146,7 @@ struct RepositoryArguments {
         guard values["AWS_SESSION_TOKEN", default: ""].isEmpty else {
             throw problem("keys with a session token expire, and archiving would end: give lasting keys")
         }
-        if let why = Self.objection(toSecret: key) ?? Self.objection(toSecret: secret) {
+        if let why = Self.refusal(toSecret: key) ?? Self.refusal(toSecret: secret) {
             throw problem("a key \(why)")
         }
         return [Option(Name.key, key), Option(Name.keySecret, secret)]

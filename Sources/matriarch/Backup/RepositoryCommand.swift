@@ -41,7 +41,7 @@ struct RepositoryCommand {
         let reply = conversation.ask(
             nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
         guard let answer = reply.value, let json = reply.json else { return reply.failed() }
-        if invocation.wantsJSON { StandardOutput.say(json: json) }
+        if invocation.wantsJSON { StandardOutput.write(json: json) }
         ((answer.settings.map(Self.lines) ?? []) + answer.lines).forEach(conversation.tell)
         return .done
     }

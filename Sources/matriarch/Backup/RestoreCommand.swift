@@ -232,7 +232,7 @@ struct RestoreCommand {
                     ?? adopt(destination.path, by: chosen.tool.instance)
             }
         }
-        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: receipt) }
+        if conversation.invocation.wantsJSON { StandardOutput.write(jsonOf: receipt) }
         receipt.lines.forEach(conversation.tell)
     }
 

@@ -24,7 +24,7 @@ final class RestoreMeter {
         nextAt = now + (redraws ? 200_000_000 : 5_000_000_000)
         let line = Self.line(progress, since: first.progress, seconds: Double(now - first.at) / 1e9)
         guard redraws else { return conversation.tell(line) }
-        StandardOutput.say(Screen.control("G", "K") + Screen.current.cut(line))
+        StandardOutput.write(Screen.control("G", "K") + Screen.current.cut(line))
         isLineOpen = true
     }
 
@@ -44,7 +44,7 @@ final class RestoreMeter {
     }
 
     func end() {
-        if isLineOpen { StandardOutput.say(Screen.control("G", "K")) }
+        if isLineOpen { StandardOutput.write(Screen.control("G", "K")) }
         (isLineOpen, first) = (false, nil)
     }
 }

@@ -29,7 +29,7 @@ struct VerifyCommand {
         if let failure = result.failure {
             return fail(.refused, "the restore test on \(result.member) failed: \(failure)")
         }
-        if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: result) }
+        if conversation.invocation.wantsJSON { StandardOutput.write(jsonOf: result) }
         conversation.tell(
             "verified: \(result.member) restored backup \(result.backup ?? "") and replayed WAL to "
                 + "\(result.target ?? .zero)")

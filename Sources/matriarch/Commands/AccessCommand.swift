@@ -63,7 +63,7 @@ struct AccessCommand {
 
     private func show() -> ExitCode {
         conversation.show(AccessListing.self) { listing in
-            StandardOutput.say(invocation.has("maps") ? listing.ident : listing.rules)
+            StandardOutput.write(invocation.has("maps") ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
             Transcript.complain("note: only root and the agent's user see secrets and the rules' comments\n")
         }
@@ -72,7 +72,7 @@ struct AccessCommand {
     private func check() -> ExitCode {
         let reply = conversation.ask(nil, conversation.agentArguments, as: AccessDecision.self)
         return reply.then { decision in
-            if invocation.wantsJSON { StandardOutput.say(json: reply.json ?? []) }
+            if invocation.wantsJSON { StandardOutput.write(json: reply.json ?? []) }
             let verdict = decision.allowed ? "allowed" : "refused"
             let place = decision.line.map { "line \($0)" } ?? "a line of the agents"
             conversation.tell(

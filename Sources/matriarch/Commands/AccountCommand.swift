@@ -38,12 +38,12 @@ struct AccountCommand {
 
     /// Prints a line for people, or the one value of `--json`.
     private func tell(_ line: String, _ receipt: Receipt) {
-        if invocation.wantsJSON { return StandardOutput.say(jsonOf: receipt) }
-        StandardOutput.say(line + "\n")
+        if invocation.wantsJSON { return StandardOutput.write(jsonOf: receipt) }
+        StandardOutput.write(line + "\n")
     }
 
     private func show(_ header: [String], _ rows: [[String]]) {
-        StandardOutput.say(lines: TextTable.lines([header] + rows))
+        StandardOutput.write(lines: TextTable.lines([header] + rows))
     }
 
     /// Ends the role's sessions on the standbys, which dropping the role on the primary does not do.
@@ -67,7 +67,7 @@ struct AccountCommand {
     func listUsers() -> ExitCode {
         attempt { () throws(PostgresError) in
             let users = try perform(AccountRequest(.listUsers)).users
-            if invocation.wantsJSON { return StandardOutput.say(jsonOf: users) }
+            if invocation.wantsJSON { return StandardOutput.write(jsonOf: users) }
             let rows = users.map { [$0.username, "\($0.superuser)", $0.databases.joined(separator: ",")] }
             show(["USERNAME", "SUPERUSER", "DATABASES"], rows)
         }
@@ -113,7 +113,7 @@ struct AccountCommand {
     func listDatabases() -> ExitCode {
         attempt { () throws(PostgresError) in
             let databases = try perform(AccountRequest(.listDatabases)).databases
-            if invocation.wantsJSON { return StandardOutput.say(jsonOf: databases) }
+            if invocation.wantsJSON { return StandardOutput.write(jsonOf: databases) }
             let rows = databases.map { [$0.name, $0.owner, $0.size, $0.users.joined(separator: ",")] }
             show(["DATABASE", "OWNER", "SIZE", "USERS"], rows)
         }

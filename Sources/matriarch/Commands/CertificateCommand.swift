@@ -10,9 +10,9 @@ struct CertificateCommand {
     func run() -> ExitCode {
         conversation.ask(as: AuthorityAnswer.self).then { answer in
             if conversation.invocation.wantsJSON {
-                StandardOutput.say(jsonOf: answer)
+                StandardOutput.write(jsonOf: answer)
             } else {
-                StandardOutput.say(answer.certificate)
+                StandardOutput.write(answer.certificate)
             }
             if answer.ownCertificates.isEmpty { return .done }
             let names = answer.ownCertificates.joined(separator: ", ")

@@ -10,7 +10,7 @@ struct ChecksCommand {
 
     func run() -> ExitCode {
         conversation.ask(nil, conversation.agentArguments, as: [MemberCheck].self).then { checks in
-            if conversation.invocation.wantsJSON { StandardOutput.say(jsonOf: checks) }
+            if conversation.invocation.wantsJSON { StandardOutput.write(jsonOf: checks) }
             ChecksView(checks: checks, screen: .current).lines.forEach(conversation.tell)
             return checks.allSatisfy(\.isPassing) ? .done : .refused
         }

@@ -64,7 +64,7 @@ struct ConfigCommand {
     private func show(_ lines: [SharedSettingLine]) -> ExitCode {
         if conversation.invocation.wantsJSON {
             let shared = lines.filter { $0.origin == nil }
-            StandardOutput.say(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
+            StandardOutput.write(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
             for line in shared {
                 for remark in line.remarks ?? [] {
                     Transcript.complain("warning: \(line.key): \(remark)\n")
@@ -76,7 +76,7 @@ struct ConfigCommand {
             let remark = line.becomes.map { "becomes \($0)" } ?? line.remarks?.joined(separator: "; ")
             return [line.key, line.value + (remark.map { " (\($0))" } ?? ""), line.origin ?? "cluster"]
         }
-        StandardOutput.say(lines: TextTable.lines([["KEY", "VALUE", "ORIGIN"]] + rows))
+        StandardOutput.write(lines: TextTable.lines([["KEY", "VALUE", "ORIGIN"]] + rows))
         return .done
     }
 }

@@ -38,8 +38,8 @@ struct DoctorCommand {
     }
 
     private func show(_ findings: [Finding]) {
-        if conversation.invocation.wantsJSON { return StandardOutput.say(jsonOf: findings) }
-        StandardOutput.say(DoctorView(findings: findings, screen: .current).text)
+        if conversation.invocation.wantsJSON { return StandardOutput.write(jsonOf: findings) }
+        StandardOutput.write(DoctorView(findings: findings, screen: .current).text)
     }
 
     private static func silence(_ code: ExitCode, _ reason: String) -> Finding {

@@ -18,17 +18,17 @@ struct EventsCommand {
             nil, conversation.agentArguments, as: LoggedEvent.self,
             silence: invocation.has("follow") ? nil : .seconds(30), onLine: { Transcript.complain($0 + "\n") }
         ) { event, json in
-            if invocation.wantsJSON { return StandardOutput.say(json: json) }
+            if invocation.wantsJSON { return StandardOutput.write(json: json) }
             guard let event else { return }
             if comesAtOnce {
-                StandardOutput.say(lines: view.lines(.event(event)))
+                StandardOutput.write(lines: view.lines(.event(event)))
             } else {
                 events.append(event)
             }
         }
         // There may be no event at all.
         let code = reply.failure == Conversation.unreadable ? .done : reply.then { _ in .done }
-        StandardOutput.say(lines: HistoryEntry.folded(events).flatMap(view.lines))
+        StandardOutput.write(lines: HistoryEntry.folded(events).flatMap(view.lines))
         return code
     }
 }

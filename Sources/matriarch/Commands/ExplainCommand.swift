@@ -10,7 +10,7 @@ struct ExplainCommand {
     func run() -> ExitCode {
         conversation.show(Explanation.self) {
             let isAboutOne = conversation.invocation["node"] != nil
-            StandardOutput.say(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
+            StandardOutput.write(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
         }
     }
 }

@@ -87,7 +87,7 @@ struct FailoverCommand {
     }
 
     private func tellPlan(_ plan: Conversation.Accepted) -> ExitCode {
-        if invocation.wantsJSON { StandardOutput.say(json: plan.json) }
+        if invocation.wantsJSON { StandardOutput.write(json: plan.json) }
         conversation.tell(plan.answer.target.map { "Would switch over to \($0):" } ?? "Would do nothing:")
         for line in plan.answer.lines { conversation.tell("  \(line)") }
         conversation.tell("Nothing was changed")
@@ -152,7 +152,7 @@ struct FailoverCommand {
     private func finish(_ answer: CommandAnswer, under primary: String?) -> ExitCode {
         var done = answer
         done.target = primary.map { MemberID($0) }
-        if invocation.wantsJSON { StandardOutput.say(jsonOf: done) }
+        if invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
         return .done
     }
 }

@@ -78,7 +78,7 @@ struct ForceCommand {
     }
 
     private func tell(_ accepted: Conversation.Accepted, _ closing: String) {
-        guard invocation.wantsJSON else { return StandardOutput.say(closing + "\n") }
-        StandardOutput.say(json: accepted.json)
+        guard invocation.wantsJSON else { return StandardOutput.write(closing + "\n") }
+        StandardOutput.write(json: accepted.json)
     }
 }

@@ -22,11 +22,11 @@ struct ImportCommand {
             return fail(.refused, "\(error)")
         }
         guard conversation.invocation.wantsJSON else {
-            StandardOutput.say(translation.text)
+            StandardOutput.write(translation.text)
             return .done
         }
         let settings = Dictionary(translation.settings.map { ($0.key, $0.value) }) { $1 }
-        StandardOutput.say(
+        StandardOutput.write(
             jsonOf: Answer(
                 configuration: translation.text, sources: translation.sources, settings: settings,
                 suggestions: translation.suggestions, remarks: translation.remarks))

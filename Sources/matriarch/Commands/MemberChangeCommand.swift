@@ -70,7 +70,7 @@ struct MemberChangeCommand {
 
     private func show(_ plan: CommandAnswer) -> ExitCode {
         let invocation = conversation.invocation
-        if invocation.wantsJSON { StandardOutput.say(jsonOf: plan) }
+        if invocation.wantsJSON { StandardOutput.write(jsonOf: plan) }
         conversation.tell("Would \(invocation.entry.id == .memberRemove ? "remove" : "demote") \(name):")
         for line in plan.lines { conversation.tell("  \(line)") }
         if invocation.entry.id == .memberRemove { knowledge.forEach(conversation.tell) }

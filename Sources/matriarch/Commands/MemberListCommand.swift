@@ -15,7 +15,7 @@ struct MemberListCommand {
                 ]
             }
             let header = ["NAME", "ADDRESS", "REGION", "KIND", "VOTER", "TAGS"]
-            StandardOutput.say(lines: TextTable.lines([header] + rows))
+            StandardOutput.write(lines: TextTable.lines([header] + rows))
         }
     }
 }

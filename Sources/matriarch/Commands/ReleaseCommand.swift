@@ -34,16 +34,16 @@ struct ReleaseCommand {
         while BootClock.now() < deadline {
             let reply = conversation.ask(.release, ["dry-run": "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
-            let (code, complaint) = (reply.code, reply.failure)
+            let (code, failure) = (reply.code, reply.failure)
             if code == .unreachable {
                 // An agent that is starting or exiting has the state, but no control socket.
                 if let code = releaseNode() { return code }
-            } else if complaint?.contains(Self.stopping) != true,
+            } else if failure?.contains(Self.stopping) != true,
                 code != .tryAgain || BootClock.now() > lastTry
             {
                 let hint = "; if the others are released, stop matriarchd here and run this again"
-                let isAlone = code == .tryAgain && complaint?.contains("no leader") == true
-                return fail(code, (complaint ?? code.meaning) + (isAlone ? hint : ""))
+                let isAlone = code == .tryAgain && failure?.contains("no leader") == true
+                return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
             }
             Deadline.pause(Self.askInterval)
         }
@@ -110,7 +110,9 @@ struct ReleaseCommand {
     }
 
     private func show(plan: [String]) -> ExitCode {
-        if invocation.wantsJSON { StandardOutput.say(jsonOf: CommandAnswer(verdict: .accepted, lines: plan)) }
+        if invocation.wantsJSON {
+            StandardOutput.write(jsonOf: CommandAnswer(verdict: .accepted, lines: plan))
+        }
         for line in plan { conversation.tell("- \(line)") }
         conversation.tell("Nothing was changed")
         return .done
@@ -120,7 +122,7 @@ struct ReleaseCommand {
         Transcript.complain(outcome.error)
         guard outcome.code == .done else { return outcome.code }
         if invocation.wantsJSON {
-            StandardOutput.say(jsonOf: CommandAnswer(verdict: .accepted, lines: outcome.lines))
+            StandardOutput.write(jsonOf: CommandAnswer(verdict: .accepted, lines: outcome.lines))
         }
         outcome.lines.forEach(conversation.tell)
         return .done

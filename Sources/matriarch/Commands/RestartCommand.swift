@@ -20,8 +20,8 @@ struct RestartCommand {
         if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
         if invocation.has("abort") { return ScheduleCommand(conversation).abortRestart() }
         guard invocation.has("rolling") else {
-            if let name = invocation["node"], let objection = objection(to: name) {
-                return fail(.refused, "\(objection)")
+            if let name = invocation["node"], let refusal = refusal(to: name) {
+                return fail(.refused, "\(refusal)")
             }
             let (code, accepted) = ask(invocation["node"])
             if let accepted { conversation.show(accepted) }
@@ -32,12 +32,12 @@ struct RestartCommand {
             done.lines.append(line)
             conversation.tell(line)
         }
-        if code == .done, invocation.wantsJSON { StandardOutput.say(jsonOf: done) }
+        if code == .done, invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
         return code
     }
 
     /// The refusal of a name that is no member's. Without a status the agent's own answer decides.
-    private func objection(to name: String) -> String? {
+    private func refusal(to name: String) -> String? {
         guard let report = conversation.ask(.status, as: StatusReport.self).value else { return nil }
         let members = report.members.map(\.name)
         if members.isEmpty || members.contains(name) || name == report.node { return nil }

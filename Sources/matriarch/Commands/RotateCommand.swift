@@ -21,7 +21,7 @@ struct RotateCommand {
     func run() -> ExitCode {
         do {
             let story = invocation.entry.id == .secretRotate ? try rotateSecret() : try rotatePassword()
-            if invocation.wantsJSON { StandardOutput.say(jsonOf: story) }
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: story) }
             story.lines.forEach(conversation.tell)
             return .done
         } catch {
@@ -53,7 +53,7 @@ struct RotateCommand {
     private func rotatePassword() throws(Rotation.Failure) -> RotationStory {
         let word = invocation["role"] ?? ""
         guard let role = RotatedRole(rawValue: word) else {
-            throw Rotation.Failure(.usage, RotatedRole.objection(to: word))
+            throw Rotation.Failure(.usage, RotatedRole.refusal(to: word))
         }
         let rotation = Rotation(conversation: conversation, subject: ["role": word])
         let before = try rotation.progress()

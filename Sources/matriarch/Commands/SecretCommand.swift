@@ -13,10 +13,10 @@ struct SecretCommand {
         do {
             let secret = try ClusterSecret.create(path)
             if invocation.wantsJSON {
-                StandardOutput.say(jsonOf: Receipt.secret(file: path, fingerprint: secret.fingerprint))
+                StandardOutput.write(jsonOf: Receipt.secret(file: path, fingerprint: secret.fingerprint))
                 return .done
             }
-            StandardOutput.say(
+            StandardOutput.write(
                 "\(path) written, fingerprint \(secret.fingerprint)\n"
                     + "Copy it to every member, mode 0600, owned by postgres, and set\n"
                     + "cluster_secret_file = '\(path)'\n")

@@ -13,10 +13,10 @@ struct SessionsCommand {
         guard !pages.contains(nil) else { return fail(.refused, Conversation.unreadable) }
         let list = SessionList(pages.compactMap(\.self))
         if conversation.invocation.wantsJSON {
-            StandardOutput.say(jsonOf: list)
+            StandardOutput.write(jsonOf: list)
             return .done
         }
-        StandardOutput.say(list.table.joined(separator: "\n") + "\n")
+        StandardOutput.write(list.table.joined(separator: "\n") + "\n")
         for (node, why) in list.unanswered.sorted(by: <) {
             warn("the clients of \(node) are unknown: \(why)")
         }

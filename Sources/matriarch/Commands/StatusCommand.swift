@@ -27,14 +27,14 @@ struct StatusCommand {
         let proofs = invocation.has("check") ? prove() : nil
         let reply = conversation.ask(as: StatusReport.self)
         if invocation.wantsJSON, node == nil, let json = reply.json {
-            StandardOutput.say(json: json)
+            StandardOutput.write(json: json)
             if !invocation.has("check") { return .done }
         }
         guard var report = reply.value else { return reply.failed() }
         guard isKnown(in: report) else { return .refused }
-        if !invocation.wantsJSON { StandardOutput.say(lines: lines(report, .current)) }
+        if !invocation.wantsJSON { StandardOutput.write(lines: lines(report, .current)) }
         if let member = report.members.first(where: { $0.name == node }) {
-            if invocation.wantsJSON { StandardOutput.say(jsonOf: member) }
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: member) }
             report.members = [member]
         }
         let faults = invocation.has("check") ? StatusCommand.faults(of: report, proofs) : []
@@ -97,7 +97,7 @@ struct StatusCommand {
     /// Redraws the status in place. While the agent is silent the last status stays, with its age.
     private func watch() -> ExitCode {
         var last: (report: StatusReport, at: Int64)?
-        StandardOutput.say(Screen.control("2J"))
+        StandardOutput.write(Screen.control("2J"))
         while true {
             let screen = Screen.current
             let reply = conversation.ask(as: StatusReport.self, silence: Self.silence)
@@ -108,10 +108,10 @@ struct StatusCommand {
             }
             if let last, !isKnown(in: last.report) { return .refused }
             var lines = last.map { self.lines($0.report, screen) } ?? []
-            if let complaint = reply.failure {
+            if let failure = reply.failure {
                 let age = last.map { " What follows is \((BootClock.now() - $0.at) / 1_000_000_000) s old." }
                 lines =
-                    screen.hang(screen.paint(complaint + "." + (age ?? ""), .bad), behind: "") + [""] + lines
+                    screen.hang(screen.paint(failure + "." + (age ?? ""), .bad), behind: "") + [""] + lines
             }
             draw(lines, screen)
             Deadline.pause(StatusCommand.interval)
@@ -123,6 +123,6 @@ struct StatusCommand {
     private func draw(_ lines: [String], _ screen: Screen) {
         let room = max(1, (StandardOutput.size?.rows ?? 24) - 1)
         let shown = lines.prefix(room).map { screen.cut($0) + Screen.control("K") + "\n" }.joined()
-        StandardOutput.say(Screen.control("H") + shown + Screen.control("J"))
+        StandardOutput.write(Screen.control("H") + shown + Screen.control("J"))
     }
 }

@@ -35,9 +35,9 @@ struct URLCommand {
             database: invocation["database"] ?? "postgres", timeout: configuration.loginTime
         ).text(format)
         if invocation.wantsJSON {
-            StandardOutput.say(jsonOf: Receipt.url(url))
+            StandardOutput.write(jsonOf: Receipt.url(url))
         } else {
-            StandardOutput.say(url + "\n")
+            StandardOutput.write(url + "\n")
         }
         return .done
     }

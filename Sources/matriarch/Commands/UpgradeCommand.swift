@@ -35,7 +35,7 @@ struct UpgradeCommand {
         guard let plan = plan?.answer else { return code }
         for line in plan.lines { conversation.tell("- \(line)") }
         if invocation.has("dry-run") {
-            if invocation.wantsJSON { StandardOutput.say(jsonOf: Both(first: plan, second: findings)) }
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: Both(first: plan, second: findings)) }
             conversation.tell("no member found an obstacle; nothing was changed")
             return .done
         }
@@ -58,7 +58,7 @@ struct UpgradeCommand {
     }
 
     func finish() -> ExitCode {
-        if let code = objection(asks: StandardInput.isTerminal) { return code }
+        if let code = refusal(asks: StandardInput.isTerminal) { return code }
         let reserve = conversation.status()?.upgrade?.reserve
         return carryOut([:]) { status in
             guard status.upgrade?.phase == .finished else { return .lost }
@@ -70,7 +70,7 @@ struct UpgradeCommand {
     /// Says what the command would do.
     ///
     /// - Returns: nil when the command is to go on.
-    private func objection(asks: Bool) -> ExitCode? {
+    private func refusal(asks: Bool) -> ExitCode? {
         let (code, plan) = conversation.askForChange(["dry-run": "true"])
         guard let plan else { return code }
         if invocation.has("dry-run") {
@@ -82,7 +82,7 @@ struct UpgradeCommand {
     }
 
     func rollBack() -> ExitCode {
-        if let code = objection(asks: true) { return code }
+        if let code = refusal(asks: true) { return code }
         return carryOut([:]) { status in
             switch status.upgrade?.phase {
             case .rollingBack: .working
@@ -112,7 +112,8 @@ struct UpgradeCommand {
         if report.obstacles.isEmpty { return (.done, report) }
         let reason = "the upgrade has obstacles; nothing was changed"
         if invocation.wantsJSON {
-            StandardOutput.say(jsonOf: Both(first: CommandFailure(.refused, reason: reason), second: report))
+            StandardOutput.write(
+                jsonOf: Both(first: CommandFailure(.refused, reason: reason), second: report))
         }
         return (fail(.refused, reason), nil)
     }
@@ -164,9 +165,9 @@ struct UpgradeCommand {
     {
         let result = Both(first: answer, second: ["upgrade": status.upgrade])
         if invocation.wantsJSON, let findings {
-            StandardOutput.say(jsonOf: Both(first: result, second: findings))
+            StandardOutput.write(jsonOf: Both(first: result, second: findings))
         } else if invocation.wantsJSON {
-            StandardOutput.say(jsonOf: result)
+            StandardOutput.write(jsonOf: result)
         }
         guard let upgrade = status.upgrade else { return .done }
         ([upgrade.summary] + upgrade.warnings).forEach(conversation.tell)

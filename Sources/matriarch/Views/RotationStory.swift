@@ -43,7 +43,7 @@ struct RotationStory: Encodable {
             lines.append("This node has no cluster secret: if another member has one, run this there too")
         }
         if let outdated = progress.outdatedFile {
-            lines.append("warning: \(outdated) lacks the new secret: \(progress.trouble ?? "")")
+            lines.append("warning: \(outdated) lacks the new secret: \(progress.failure ?? "")")
             lines.append("The agents do not need it there; `matriarch doctor` says how to update each node's")
         }
         let away = status.security?.withFormerSecret ?? []

@@ -30,7 +30,7 @@ final class BackupKeeper {
     }
 
     /// All that is forgotten when this member stops being the open primary, or the policy changes.
-    private struct Duty {
+    private struct PrimaryState {
         let policy: BackupPolicy
         var planner = BackupPlanner()
         var waiting: [Ticket] = []
@@ -59,7 +59,7 @@ final class BackupKeeper {
     private let node: any NodeView
     private let loop: EventLoop
 
-    private var duty: Duty?
+    private var primaryState: PrimaryState?
     /// They outlive a duty until their processes are gone, so that no two run at once.
     private var backup: BackgroundJob?
     private var backupProgress = Published(BackupProgress(.starting))
@@ -85,12 +85,14 @@ final class BackupKeeper {
             policy = nil
         }
         let revision = node.document?.security?.revision
-        if duty != nil, revision != securityRevision { wake(in: 0) }
+        if primaryState != nil, revision != securityRevision { wake(in: 0) }
         securityRevision = revision
-        guard policy != duty?.policy else { return }
-        if duty?.attempt != nil { Log.notice("the running backup is broken off, and will be taken up again") }
+        guard policy != primaryState?.policy else { return }
+        if primaryState?.attempt != nil {
+            Log.notice("the running backup is broken off, and will be taken up again")
+        }
         for job in [backup, reading, looking, noting] { job?.cancel() }
-        duty = policy.map { Duty(policy: $0) }
+        primaryState = policy.map { PrimaryState(policy: $0) }
         wake(in: 0)
     }
 
@@ -101,34 +103,34 @@ final class BackupKeeper {
 
     /// Somebody has found the repository to differ from the record.
     func readAgain() {
-        guard duty?.readAt != nil else { return }
-        duty?.readAt = 0
+        guard primaryState?.readAt != nil else { return }
+        primaryState?.readAt = 0
         wake(in: 0)
     }
 
     /// Queues the ticket if it is new.
     func progress(of ticket: Ticket) -> BackupProgress {
         if let outcome = outcomes.first(where: { $0.ticket == ticket.id }) { return outcome.progress }
-        guard let duty else { return BackupProgress(.withoutPrimary) }
+        guard let primaryState else { return BackupProgress(.withoutPrimary) }
         var progress = backup == nil ? BackupProgress(.finishing) : backupProgress.value
         progress.member = me.name
-        if duty.attempt?.tickets.contains(ticket.id) == true { return progress }
-        if !duty.waiting.contains(where: { $0.id == ticket.id }) {
-            if ticket.isRenewed, duty.attempt?.due.kind == ticket.kind {
-                self.duty?.attempt?.tickets.append(ticket.id)
+        if primaryState.attempt?.tickets.contains(ticket.id) == true { return progress }
+        if !primaryState.waiting.contains(where: { $0.id == ticket.id }) {
+            if ticket.isRenewed, primaryState.attempt?.due.kind == ticket.kind {
+                self.primaryState?.attempt?.tickets.append(ticket.id)
                 return progress
             }
-            guard duty.waiting.count < Self.mostTickets else {
+            guard primaryState.waiting.count < Self.mostTickets else {
                 (progress.stage, progress.failure) = (
                     .failed, "\(Self.mostTickets) requests are waiting already"
                 )
                 return progress
             }
-            self.duty?.waiting.append(ticket)
+            self.primaryState?.waiting.append(ticket)
             wake(in: 0)
         }
         (progress.stage, progress.percent) =
-            duty.attempt == nil ? (.starting, 0) : (.queued, progress.percent)
+            primaryState.attempt == nil ? (.starting, 0) : (.queued, progress.percent)
         progress.label = nil
         return progress
     }
@@ -138,47 +140,51 @@ final class BackupKeeper {
     private func wake(in seconds: Int64) {
         if let timer { loop.cancel(timer) }
         timer =
-            duty == nil
+            primaryState == nil
             ? nil : loop.after(.seconds(seconds)) { [weak self] in self?.act() }
     }
 
     private func act() {
         timer = nil
-        guard let document = node.document, duty != nil else { return }
+        guard let document = node.document, primaryState != nil else { return }
         let archive = node.status().archive
         let isPastFork = isPastFork(archive, document)
-        if reading == nil, let at = duty?.readAt,
-            at <= Self.seconds || (isPastFork && duty?.wasPastFork == false)
+        if reading == nil, let at = primaryState?.readAt,
+            at <= Self.seconds || (isPastFork && primaryState?.wasPastFork == false)
         {
             read(document, archive, isPastFork: isPastFork)
         }
         let isRecorded = record(over: document.backupRecord)
-        if duty?.lookAt ?? .max <= Self.seconds { look() }
+        if primaryState?.lookAt ?? .max <= Self.seconds { look() }
         pushNote(of: document)
-        if backup == nil, duty?.attempt == nil { startBackup(mayPlan: archive != nil) }
+        if backup == nil, primaryState?.attempt == nil { startBackup(mayPlan: archive != nil) }
         wake(in: isRecorded && (isPastFork || archive?.failure != nil) ? 5 : 1)
     }
 
     private func isPastFork(_ archive: ArchiveNews?, _ document: ClusterDocument) -> Bool {
         guard let upTo = archive?.upTo, let own = document.activeLineages.first, upTo.timeline == own.timeline
         else { return false }
-        return upTo.lsn.behind(own.switchLSN ?? .zero) < duty?.catalog?.segmentBytes ?? 1
+        return upTo.lsn.behind(own.switchLSN ?? .zero) < primaryState?.catalog?.segmentBytes ?? 1
     }
 
     /// Proposes the record if it has changed, and returns whether the document has it already.
     private func record(over old: BackupRecord?) -> Bool {
-        guard let duty, duty.catalog != nil || duty.readingFailure != nil else { return false }
-        var record = duty.catalog?.record ?? old ?? BackupRecord()
-        // A gap on a former timeline can't be told from WAL that is still on its way.
-        if !duty.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
-        // The document cuts a longer text, and the two would differ for ever.
-        record.failure = (duty.backupFailure ?? duty.readingFailure ?? duty.noteFailure).map {
-            String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
+        guard let primaryState, primaryState.catalog != nil || primaryState.readingFailure != nil else {
+            return false
         }
-        record.overdue = duty.policy.schedule.overdue(record, at: WallClock.now().seconds)
+        var record = primaryState.catalog?.record ?? old ?? BackupRecord()
+        // A gap on a former timeline can't be told from WAL that is still on its way.
+        if !primaryState.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
+        // The document cuts a longer text, and the two would differ for ever.
+        record.failure =
+            (primaryState.backupFailure ?? primaryState.readingFailure ?? primaryState.noteFailure).map {
+                String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
+            }
+        record.overdue = primaryState.policy.schedule.overdue(record, at: WallClock.now().seconds)
         guard record != old, !isSubmitting else { return record == old }
         isSubmitting = true
-        node.request(.backup(.found(record, repository: duty.policy.repository.location))) { [weak self] _ in
+        node.request(.backup(.found(record, repository: primaryState.policy.repository.location))) {
+            [weak self] _ in
             // Whatever the answer, the next look compares with the document again.
             self?.isSubmitting = false
         }
@@ -191,18 +197,18 @@ final class BackupKeeper {
     ///
     /// - Parameter done: called when that is proposed, or can't be found out.
     func lookForTimelines(_ done: @escaping () -> Void) {
-        guard duty != nil, duty?.readingFailure == nil else { return done() }
-        duty?.awaitingLook.append(done)
-        duty?.lookAt = 0
+        guard primaryState != nil, primaryState?.readingFailure == nil else { return done() }
+        primaryState?.awaitingLook.append(done)
+        primaryState?.lookAt = 0
         look()
     }
 
     private func look() {
-        guard looking == nil, let policy = duty?.policy, let archive = duty?.catalog?.archive,
-            let waiting = duty?.awaitingLook
+        guard looking == nil, let policy = primaryState?.policy, let archive = primaryState?.catalog?.archive,
+            let waiting = primaryState?.awaitingLook
         else { return }
-        duty?.awaitingLook = []
-        duty?.lookAt = Self.seconds + Self.lookInterval
+        primaryState?.awaitingLook = []
+        primaryState?.lookAt = Self.seconds + Self.lookInterval
         let tool = PgBackRest(node.configuration.postgresInstance, stanza: policy.repository.stanza)
         let job = BackgroundJob("backup-timelines", on: loop)
         looking = job
@@ -218,9 +224,9 @@ final class BackupKeeper {
             guard job.isWanted, let document = node.document, case .success(let found) = result else {
                 return
             }
-            let known = duty?.catalog?.foreignTimelines ?? []
+            let known = primaryState?.catalog?.foreignTimelines ?? []
             let all = Set(known + found.filter { $0 > document.maximumTimeline }).sorted()
-            duty?.catalog?.foreignTimelines = all
+            primaryState?.catalog?.foreignTimelines = all
             guard all != known else { return }
             // The switchover must not overtake this record, so it does not wait for an earlier one.
             isSubmitting = false
@@ -229,15 +235,16 @@ final class BackupKeeper {
     }
 
     private func pushNote(of document: ClusterDocument) {
-        guard noting == nil, let duty, let catalog = duty.catalog, catalog.archive != nil,
-            duty.noteAt <= Self.seconds
+        guard noting == nil, let primaryState, let catalog = primaryState.catalog, catalog.archive != nil,
+            primaryState.noteAt <= Self.seconds
         else { return }
         let note = RepositoryNote(document, after: catalog.note)
         guard note != catalog.note else {
-            self.duty?.noteFailure = nil
+            self.primaryState?.noteFailure = nil
             return
         }
-        let tool = PgBackRest(node.configuration.postgresInstance, stanza: duty.policy.repository.stanza)
+        let tool = PgBackRest(
+            node.configuration.postgresInstance, stanza: primaryState.policy.repository.stanza)
         let job = BackgroundJob("backup-note", on: loop)
         noting = job
         job.run {
@@ -246,10 +253,10 @@ final class BackupKeeper {
             noting = nil
             guard job.isWanted else { return }
             switch result {
-            case .success: self.duty?.catalog?.note = note
+            case .success: self.primaryState?.catalog?.note = note
             case .failure(let error):
-                self.duty?.noteFailure = "the access rules can't be saved in the repository: \(error)"
-                self.duty?.noteAt = Self.seconds + Self.lookInterval
+                self.primaryState?.noteFailure = "the access rules can't be saved in the repository: \(error)"
+                self.primaryState?.noteAt = Self.seconds + Self.lookInterval
             }
         }
     }
@@ -257,12 +264,12 @@ final class BackupKeeper {
     // MARK: Reading the catalog
 
     private func read(_ document: ClusterDocument, _ archive: ArchiveNews?, isPastFork: Bool) {
-        guard let policy = duty?.policy else { return }
+        guard let policy = primaryState?.policy else { return }
         let archived = archive?.upTo ?? Position(timeline: document.primary?.timeline ?? 1, lsn: .zero)
         let cluster = BackupCatalog.Cluster(document, archived: archived)
         let (instance, began) = (node.configuration.postgresInstance, Self.seconds)
-        duty?.readAt = nil
-        duty?.wasPastFork = isPastFork
+        primaryState?.readAt = nil
+        primaryState?.wasPastFork = isPastFork
         let job = BackgroundJob("backup-catalog", on: loop)
         reading = job
         job.run {
@@ -277,48 +284,53 @@ final class BackupKeeper {
     }
 
     private func take(_ result: Result<BackupCatalog, any Error>, after took: Int64) {
-        guard var duty else { return }
+        guard var primaryState else { return }
         switch result {
         case .success(let catalog):
-            (duty.catalog, duty.readingFailure, duty.failedReadings) = (catalog, nil, 0)
+            (primaryState.catalog, primaryState.readingFailure, primaryState.failedReadings) = (
+                catalog, nil, 0
+            )
             // The primary is about to tell the repository of a change of version.
-            duty.readAt = Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
+            primaryState.readAt =
+                Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
         case .failure(let error):
-            (duty.catalog, duty.readingFailure) = (nil, "\(error)")
-            duty.readAt =
-                Self.seconds + min(BackupPlanner.pause(after: duty.failedReadings), Self.readingInterval)
-            duty.failedReadings += 1
+            (primaryState.catalog, primaryState.readingFailure) = (nil, "\(error)")
+            primaryState.readAt =
+                Self.seconds
+                + min(BackupPlanner.pause(after: primaryState.failedReadings), Self.readingInterval)
+            primaryState.failedReadings += 1
             // Each has a timeout of its own.
-            duty.awaitingLook = []
+            primaryState.awaitingLook = []
         }
-        if let attempt = duty.attempt, let label = attempt.label {
+        if let attempt = primaryState.attempt, let label = attempt.label {
             var progress = BackupProgress(.done)
             (progress.label, progress.percent) = (label, 100)
-            progress.backup = duty.catalog?.backups.first { $0.label == label }
+            progress.backup = primaryState.catalog?.backups.first { $0.label == label }
             conclude(attempt.tickets, progress)
-            duty.attempt = nil
+            primaryState.attempt = nil
         }
-        self.duty = duty
+        self.primaryState = primaryState
     }
 
     // MARK: Taking a backup
 
     private func startBackup(mayPlan: Bool) {
-        guard var duty else { return }
+        guard var primaryState else { return }
         var reason = "asked by command"
-        if let kind = duty.waiting.first?.kind {
-            duty.attempt = Attempt(
-                due: (kind, false), tickets: duty.waiting.filter { $0.kind == kind }.map(\.id))
-            duty.waiting.removeAll { $0.kind == kind }
-        } else if mayPlan, duty.readAt != nil, let catalog = duty.catalog, catalog.archive != nil,
-            let due = duty.planner.due(catalog, duty.policy.schedule, at: Self.now)
+        if let kind = primaryState.waiting.first?.kind {
+            primaryState.attempt = Attempt(
+                due: (kind, false), tickets: primaryState.waiting.filter { $0.kind == kind }.map(\.id))
+            primaryState.waiting.removeAll { $0.kind == kind }
+        } else if mayPlan, primaryState.readAt != nil, let catalog = primaryState.catalog,
+            catalog.archive != nil,
+            let due = primaryState.planner.due(catalog, primaryState.policy.schedule, at: Self.now)
         {
-            (duty.attempt, reason) = (Attempt(due: (due.kind, due.isRepair), tickets: []), due.reason)
+            (primaryState.attempt, reason) = (Attempt(due: (due.kind, due.isRepair), tickets: []), due.reason)
         }
-        guard let kind = duty.attempt?.due.kind else { return }
-        self.duty = duty
+        guard let kind = primaryState.attempt?.due.kind else { return }
+        self.primaryState = primaryState
         Log.notice("a backup begins", [("type", kind.rawValue), ("reason", reason)])
-        let run = BackupRun(duty.policy, node.configuration.postgresInstance)
+        let run = BackupRun(primaryState.policy, node.configuration.postgresInstance)
         let job = BackgroundJob("backup", on: loop)
         (backup, backupProgress) = (job, Published(BackupProgress(.starting)))
         job.run { [backupProgress] in
@@ -331,25 +343,25 @@ final class BackupKeeper {
     }
 
     private func backupEnded(_ result: Result<String, any Error>) {
-        guard var duty, let attempt = duty.attempt else { return }
+        guard var primaryState, let attempt = primaryState.attempt else { return }
         switch result {
         case .success(let label):
-            duty.planner.succeeded(wasRepair: attempt.due.isRepair, at: Self.now)
-            duty.attempt?.label = label
-            duty.backupFailure = nil
+            primaryState.planner.succeeded(wasRepair: attempt.due.isRepair, at: Self.now)
+            primaryState.attempt?.label = label
+            primaryState.backupFailure = nil
         case .failure(let error):
             Log.warning(
                 "the backup failed", [("type", attempt.due.kind.rawValue), ("error", "\(error)")])
-            duty.planner.failed(attempt.due.kind, at: Self.now)
-            (duty.attempt, duty.backupFailure) = (nil, "the last backup failed: \(error)")
+            primaryState.planner.failed(attempt.due.kind, at: Self.now)
+            (primaryState.attempt, primaryState.backupFailure) = (nil, "the last backup failed: \(error)")
             var progress = BackupProgress(.failed)
             progress.failure = "\(error)"
             conclude(attempt.tickets, progress)
         }
         // A reading that began earlier does not know how the backup ended.
         reading?.cancel()
-        duty.readAt = 0
-        self.duty = duty
+        primaryState.readAt = 0
+        self.primaryState = primaryState
     }
 
     private func conclude(_ tickets: [String], _ progress: BackupProgress) {

@@ -40,11 +40,11 @@ final class RepositoryHandler {
         }
         let present = document.backup
         if call.arguments["off"] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
-        guard let matter = call.arguments["repository"] else {
+        guard let payload = call.arguments["repository"] else {
             let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
             return call.reply(RepositoryAnswer(present, lines: present == nil ? [hint] : []))
         }
-        guard let asked = JSON.read(RepositoryRequest.self, from: matter.utf8) else {
+        guard let asked = JSON.read(RepositoryRequest.self, from: payload.utf8) else {
             return call.fail(.usage, "the request is not understood; are agent and command of one version?")
         }
         let wanted: BackupPolicy

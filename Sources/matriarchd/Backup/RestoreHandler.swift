@@ -61,7 +61,7 @@ final class RestoreHandler {
         peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
             let silence = Answer(refusal: "the agent of the primary, \(primary), does not answer")
             if clock == nil { return done(silence) }
-            let limit = RestoreMark.patience + Self.catchingUp + .seconds(5)
+            let limit = RestoreMark.timeout + Self.catchingUp + .seconds(5)
             peers.ask(primary, PeerRequests.restore, "", within: limit) { done($0 ?? silence) }
         }
     }

@@ -123,9 +123,9 @@ final class AccessHandler {
     /// A refusal, or else the warnings.
     private static func outcome(of trials: Trials, _ proposal: AccessProposal) -> CommandAnswer {
         for (member, trial) in trials {
-            guard let objection = trial.objection else { continue }
+            guard let refusal = trial.refusal else { continue }
             return CommandAnswer(
-                verdict: .refused, reason: "\(proposal.locate(objection)) (tested on \(member))")
+                verdict: .refused, reason: "\(proposal.locate(refusal)) (tested on \(member))")
         }
         let untested = trials.compactMap { member, trial in trial.obstacle.map { "\(member): \($0)" } }
         guard untested.count < trials.count else {
@@ -147,7 +147,7 @@ final class AccessHandler {
         let (me, holders, reachable) = (node.me, node.dataMembers, node.status().members.filter(\.reachable))
         let asked = holders.filter { member in member == me || reachable.contains { $0.name == member.name } }
         peers.askAll(asked, PeerRequests.access, policy, within: Self.trialTimeout + .seconds(1)) { answers in
-            if let own = answers[me], own.objection != nil { return done([(me.name, own)]) }
+            if let own = answers[me], own.refusal != nil { return done([(me.name, own)]) }
             done(holders.map { ($0.name, answers[$0] ?? AccessTrial(obstacle: "it does not answer")) })
         }
     }

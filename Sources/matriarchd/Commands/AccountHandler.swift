@@ -33,16 +33,16 @@ final class AccountHandler {
         let take: (@escaping (AccountProgress) -> Void) -> Void
     }
 
-    private func step(in matter: String) -> Step? {
-        if let step: RelayStep = JSON.read(from: matter.utf8) {
+    private func step(in payload: String) -> Step? {
+        if let step: RelayStep = JSON.read(from: payload.utf8) {
             return Step(member: step.member, ticket: step.ticket) { [sessions] in sessions.take(step, $0) }
         }
-        guard let step: AccountStep = JSON.read(from: matter.utf8) else { return nil }
+        guard let step: AccountStep = JSON.read(from: payload.utf8) else { return nil }
         return Step(member: step.member, ticket: step.ticket) { [jobs] in jobs.take(step, $0) }
     }
 
     func take(_ call: ControlCall) {
-        guard let matter = call.arguments["matter"], let step = step(in: matter) else {
+        guard let payload = call.arguments["matter"], let step = step(in: payload) else {
             return call.fail(.usage, "the request on roles or databases is not understood")
         }
         guard let member = step.member.map({ MemberID($0) }) ?? node.openPrimary else {
@@ -54,7 +54,7 @@ final class AccountHandler {
             call.reply(progress)
         }
         if step.ticket == nil, isOlder(member) { return reply(AccountProgress(.olderAgent)) }
-        peers.ask(member, PeerRequests.accounts, matter, within: Self.timeout) {
+        peers.ask(member, PeerRequests.accounts, payload, within: Self.timeout) {
             reply($0 ?? AccountProgress(.silent, "the agent of \(member) does not answer"))
         }
     }

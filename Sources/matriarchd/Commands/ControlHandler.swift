@@ -157,7 +157,7 @@ final class ControlHandler: ControlServerDelegate {
 
     /// Why `events --node` can show nothing for this name; nil for a member, a former member, and any node
     /// that has events.
-    private func objection(toEventsOf name: String?, among events: [LoggedEvent]) -> String? {
+    private func refusal(toEventsOf name: String?, among events: [LoggedEvent]) -> String? {
         guard let name, let document = node.document, name != node.configuration.nodeName else { return nil }
         let members = document.members.map(\.id.name)
         let known = members + document.removed.map(\.id.name) + events.map(\.node)
@@ -177,13 +177,13 @@ final class ControlHandler: ControlServerDelegate {
         }
         helpers.peers.gatherEvents { [weak self] events, silent in
             guard let self else { return }
-            if let objection = objection(toEventsOf: member, among: events) {
+            if let refusal = refusal(toEventsOf: member, among: events) {
                 guard follow else {
-                    server?.finish(id, .refused, reason: objection)
+                    server?.finish(id, .refused, reason: refusal)
                     return
                 }
                 // A node that is about to join may be followed.
-                server?.send(id, line: "warning: " + objection)
+                server?.send(id, line: "warning: " + refusal)
             }
             if let member, node.document?.removed.contains(where: { $0.id.name == member }) == true,
                 !events.contains(where: { $0.node == member })

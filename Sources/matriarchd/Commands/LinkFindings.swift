@@ -47,9 +47,9 @@ struct LinkFindings {
     private func finding(_ place: PeerPlace) -> Finding {
         let address = place.endpoint
         if let peer = place.peer { return Finding(.note, "peers", "linked with \(peer) at \(address)") }
-        guard let trouble = place.trouble else { return Finding(.note, "peers", "\(address) is being tried") }
+        guard let failure = place.failure else { return Finding(.note, "peers", "\(address) is being tried") }
         return Finding(
-            .warning, "peers", "no link to \(address): \(trouble)", remedy: remedy(trouble, at: address))
+            .warning, "peers", "no link to \(address): \(failure)", remedy: remedy(failure, at: address))
     }
 
     /// Each pair of agents has two links, one opened by either side: so both directions are known here.
@@ -63,12 +63,12 @@ struct LinkFindings {
             let way = isHere ? "from \(member.id) to here" : "from here to \(member.id)"
             let goal = isHere ? node.settings.member : member
             let target = PeerTarget(host: goal.address, port: UInt16(clamping: goal.peerPort))
-            let trouble = isHere ? nil : network.places(of: target).first?.trouble
+            let failure = isHere ? nil : network.places(of: target).first?.failure
             findings.append(
                 Finding(
                     .warning, "ports",
-                    "no link between agents \(way)" + (trouble.map { ": \($0)" } ?? ""),
-                    remedy: remedy(trouble, at: target.endpoint)))
+                    "no link between agents \(way)" + (failure.map { ": \($0)" } ?? ""),
+                    remedy: remedy(failure, at: target.endpoint)))
         }
         if findings.isEmpty, !others.isEmpty {
             findings.append(Finding(.ok, "ports", "links to and from all \(others.count) other agents"))
@@ -76,9 +76,9 @@ struct LinkFindings {
         return findings
     }
 
-    private func remedy(_ trouble: PeerTrouble?, at address: Endpoint) -> String {
+    private func remedy(_ failure: PeerFailure?, at address: Endpoint) -> String {
         let open = "let the members reach \(address.host) on peer_port (\(address.port))"
-        switch trouble {
+        switch failure {
         case nil: return open
         case .noAnswer: return "start matriarchd there, and " + open
         case .noAddress: return "fix the host name: `getent hosts \(address.host)` must show its address"

@@ -53,7 +53,7 @@ final class RotationHandler {
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
         guard let role = call.arguments["role"].flatMap(RotatedRole.init) else {
-            return call.fail(.usage, RotatedRole.objection(to: call.arguments["role"] ?? ""))
+            return call.fail(.usage, RotatedRole.refusal(to: call.arguments["role"] ?? ""))
         }
         if isQuestion(call) {
             return call.reply(passwords?.progress(of: role) ?? RotationProgress(isStored: false))

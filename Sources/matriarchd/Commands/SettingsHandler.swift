@@ -93,7 +93,7 @@ final class SettingsHandler {
         } then: { result in
             do { done(try result.get()) } catch {
                 var trial = SettingsTrial()
-                trial.objection = "the settings can't be tested: \(error)"
+                trial.refusal = "the settings can't be tested: \(error)"
                 done(trial)
             }
         }
@@ -106,7 +106,7 @@ final class SettingsHandler {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
-        if node.document?.backup != nil, let reason = SettingsHandler.backupObjection(to: change) {
+        if node.document?.backup != nil, let reason = SettingsHandler.backupRefusal(to: change) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
         let proposal = SettingsProposal(change, security: node.document?.security)
@@ -124,7 +124,7 @@ final class SettingsHandler {
         _ done: @escaping (CommandAnswer) -> Void
     ) {
         let given = Set(node.document?.postgresSettings.map(\.name) ?? [])
-        if let answer = SettingsHandler.objection(to: change, trials, given: given) { return done(answer) }
+        if let answer = SettingsHandler.refusal(to: change, trials, given: given) { return done(answer) }
         let isOfPostgres = !change.set.isEmpty || !change.reset.isEmpty || change.mode != nil
         let warning = node.document.flatMap {
             SettingsHandler.commitWarning(of: change, in: $0.durability.mode, shared: $0.postgresSettings)
@@ -141,7 +141,7 @@ final class SettingsHandler {
     }
 
     /// The refusal of a setting that the agents overrule while backups are configured.
-    private static func backupObjection(to change: SettingsChange) -> String? {
+    private static func backupRefusal(to change: SettingsChange) -> String? {
         let taken = ["archive_mode", "archive_command", "archive_library", "archive_timeout"]
         guard let name = change.set.map(\.name).first(where: taken.contains) else { return nil }
         let flag = name == "archive_timeout" ? "--archive-timeout DURATION" : "--off"
@@ -184,7 +184,7 @@ final class SettingsHandler {
     /// The reason not to submit the change to the leader; nil when there is none.
     ///
     /// - Parameter given: the names of the Postgres settings that the cluster already sets.
-    static func objection(
+    static func refusal(
         to change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], given: Set<String>
     ) -> CommandAnswer? {
         // An untested value could break the configuration files of all members. A reset is the way back,
@@ -193,8 +193,8 @@ final class SettingsHandler {
             let reason = "no data member tested the settings in time, so nothing is changed"
             return CommandAnswer(verdict: .tryAgain, reason: reason)
         }
-        if let (member, trial) = trials.first(where: { $0.trial.objection != nil }) {
-            let reason = "\(member) rejects the change: \(trial.objection ?? "")"
+        if let (member, trial) = trials.first(where: { $0.trial.refusal != nil }) {
+            let reason = "\(member) rejects the change: \(trial.refusal ?? "")"
             return CommandAnswer(verdict: .refused, reason: reason)
         }
         if !change.set.isEmpty, trials.allSatisfy({ $0.trial.obstacle != nil }),

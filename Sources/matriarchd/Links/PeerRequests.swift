@@ -54,7 +54,7 @@ enum PeerRequests {
     /// Asks a member to check a major upgrade, or for the result.
     static let upgradeCheck = PeerRequest<UpgradeHandler.Request, UpgradeHandler.Answer>("upgrade-check")
     /// A piece of what the primary of a major upgrade has packed for the standbys.
-    static let upgradeFile = PeerRequest<ParcelPiece, ParcelLink.Answer>("upgrade-file")
+    static let upgradeFile = PeerRequest<CatalogArchivePiece, CatalogArchiveLink.Answer>("upgrade-file")
     /// Whether the reserve of a major upgrade would serve after a rollback.
     static let rollback = PeerRequest<String, SettingsTrial>("rollback")
 

@@ -15,8 +15,8 @@ struct NodeRelease {
     private var instance: PostgresInstance { configuration.postgresInstance }
 
     /// The guard takes up to a minute to stop a Postgres that it still runs.
-    private static let guardPatience: Int64 = 75_000_000_000
-    private static let proxyPatience: Int64 = 3_000_000_000
+    private static let guardTimeout: Int64 = 75_000_000_000
+    private static let proxyTimeout: Int64 = 3_000_000_000
 
     /// Nil on a node without data.
     func member(of document: ClusterDocument) -> ReleasedMember? {
@@ -102,11 +102,11 @@ struct NodeRelease {
     /// systemd starts both again, and then they find the mark and exit for good.
     private func endSidecars() throws {
         let proxy = Self.listener(configuration.runtimeDirectory + "/proxy.sock")
-        for (entry, patience) in [(proxy, Self.proxyPatience), (guardProcess, Self.guardPatience)] {
+        for (entry, timeout) in [(proxy, Self.proxyTimeout), (guardProcess, Self.guardTimeout)] {
             guard let entry, let process = try ProcessHandle(entry) else { continue }
             for signal in [SIGTERM, SIGKILL] where !process.hasEnded {
                 try process.signal(signal)
-                _ = process.waitUntilGone(until: BootClock.now() + patience)
+                _ = process.waitUntilGone(until: BootClock.now() + timeout)
             }
         }
     }

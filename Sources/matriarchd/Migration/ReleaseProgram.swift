@@ -52,23 +52,23 @@ struct ReleaseProgram {
     private func release() throws -> ExitCode {
         let (release, isCheck) = (NodeRelease(configuration: configuration), modifiers.contains(.check))
         if configuration.isReleased {
-            guard isCheck else { return say(try release.finish()) }
+            guard isCheck else { return output(try release.finish()) }
             let isDone = try ReleaseMark.read(configuration)?.document == nil
-            return say(["\(configuration.nodeName) is released" + (isDone ? "" : ", but not plain yet")])
+            return output(["\(configuration.nodeName) is released" + (isDone ? "" : ", but not plain yet")])
         }
         let state = try loadState()
         guard let document = state.hard.committed?.document else {
             throw StartError("this node has never been in a cluster: there is nothing to release")
         }
         let plan = try plan(release, document, state)
-        if isCheck { return say(plan) }
+        if isCheck { return output(plan) }
         guard document.isReleased || modifiers.contains(.yes) else {
-            _ = say(plan)
+            _ = output(plan)
             StandardOutput.complain("matriarchd: nothing was changed: say --yes to agree\n")
             return .usage
         }
         try release.begin(document)
-        return say(try release.finish())
+        return output(try release.finish())
     }
 
     private func plan(_ release: NodeRelease, _ document: ClusterDocument, _ state: DurableState) throws
@@ -103,8 +103,8 @@ struct ReleaseProgram {
         return state
     }
 
-    private func say(_ lines: [String]) -> ExitCode {
-        StandardOutput.say(lines.map { $0 + "\n" }.joined())
+    private func output(_ lines: [String]) -> ExitCode {
+        StandardOutput.write(lines.map { $0 + "\n" }.joined())
         return .done
     }
 }

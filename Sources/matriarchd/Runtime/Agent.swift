@@ -92,7 +92,7 @@ final class Agent {
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
-        executor.parcels = helpers.upgrade.parcels.fetch
+        executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
         followSecret()
         publisher.show(journal.newest)
     }

@@ -20,7 +20,7 @@ final class CertificateWatch {
     private let instance: PostgresInstance
     private var proof: Proof
     private var told = 0
-    private var complaint: String?
+    private var failure: String?
 
     /// Returns nil for a node that authenticates by the secret alone.
     init?(_ proof: Proof, instance: PostgresInstance, loop: EventLoop) throws {
@@ -56,7 +56,7 @@ final class CertificateWatch {
     private func take(_ found: Result<PeerCertificate?, any Error>) {
         do {
             let next = try found.get()
-            complaint = nil
+            failure = nil
             guard let certificate = next else { return }
             var renewed = proof
             renewed.certificate = certificate
@@ -67,8 +67,8 @@ final class CertificateWatch {
             warn()
         } catch {
             let text = "the certificate in use stays: \(error)"
-            if text != complaint { onEvent?(.warning, text) }
-            complaint = text
+            if text != failure { onEvent?(.warning, text) }
+            failure = text
         }
     }
 

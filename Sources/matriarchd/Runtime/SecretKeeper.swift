@@ -24,7 +24,7 @@ final class SecretKeeper {
     /// Why `cluster_secret_file` lacks the stored secret.
     private var obstacle: String?
     /// Why the last attempt stored nothing.
-    private var complaint: String?
+    private var writeFailure: String?
     private var isBusy = false
 
     /// What the ring is made of.
@@ -54,7 +54,7 @@ final class SecretKeeper {
     var progress: RotationProgress {
         RotationProgress(
             file: file, isStored: stored == secret, fingerprint: secret.fingerprint,
-            outdatedFile: obstacle == nil ? nil : files.configured, trouble: complaint ?? obstacle)
+            outdatedFile: obstacle == nil ? nil : files.configured, failure: writeFailure ?? obstacle)
     }
 
     private var file: String { obstacle == nil ? files.configured : files.copy }
@@ -108,7 +108,7 @@ final class SecretKeeper {
     private func finish(_ written: ClusterSecret, _ outcome: Result<String?, any Error>) {
         switch outcome {
         case .success(let reason):
-            (stored, obstacle, complaint, isBusy) = (written, reason, nil, false)
+            (stored, obstacle, writeFailure, isBusy) = (written, reason, nil, false)
             if let reason {
                 onWarning?(
                     "\(files.configured) lacks the rotated secret (\(reason)): new members need \(files.copy)"
@@ -117,8 +117,8 @@ final class SecretKeeper {
             useRing()
             store()
         case .failure(let error):
-            if complaint != "\(error)" { onWarning?("the rotated secret can't be written: \(error)") }
-            complaint = "\(error)"
+            if writeFailure != "\(error)" { onWarning?("the rotated secret can't be written: \(error)") }
+            writeFailure = "\(error)"
             loop.after(Self.retryInterval) { [weak self] in
                 self?.isBusy = false
                 self?.store()

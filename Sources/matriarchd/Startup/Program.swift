@@ -12,13 +12,13 @@ enum Program {
     static let configurationExit: Int32 = 78
 
     static func run(_ arguments: [String]) -> Int32 {
-        if arguments == [Handover.question] { return say(Handover.format) }
+        if arguments == [Handover.question] { return output(Handover.format) }
         let asked: AgentArguments
         do { asked = try AgentArguments(arguments) } catch { return refuse([error]) }
         switch asked.action {
-        case .help: return say(AgentArguments.help)
-        case .version: return say("matriarchd \(Release.version)\n")
-        case .describeConfiguration: return say(SettingsManual.sampleFile)
+        case .help: return output(AgentArguments.help)
+        case .version: return output("matriarchd \(Release.version)\n")
+        case .describeConfiguration: return output(SettingsManual.sampleFile)
         case .checkConfiguration: return check(asked)
         case .run: return serve(asked)
         case .runGuard:
@@ -43,7 +43,7 @@ enum Program {
             let problems = missing.map { [$0.text] } ?? configuration.startProblems()
             for problem in problems { StandardOutput.complain("matriarchd: \(problem)\n") }
             guard problems.isEmpty else { return configurationExit }
-            return say(SettingsManual.report(on: configuration, notices: notices))
+            return output(SettingsManual.report(on: configuration, notices: notices))
         }
     }
 
@@ -63,12 +63,12 @@ enum Program {
                 let encoder = JSONEncoder()
                 encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
                 do {
-                    StandardOutput.say(String(decoding: try encoder.encode(report), as: UTF8.self) + "\n")
+                    StandardOutput.write(String(decoding: try encoder.encode(report), as: UTF8.self) + "\n")
                 } catch {
                     StandardOutput.complain("matriarchd: the answer can't be encoded as JSON: \(error)\n")
                 }
             } else if isCheck || report.obstacles.isEmpty {
-                StandardOutput.say(report.text)
+                StandardOutput.write(report.text)
             }
             for obstacle in report.obstacles { StandardOutput.complain("matriarchd: \(obstacle)\n") }
             return report.obstacles.isEmpty ? 0 : isMisset && !isCheck ? configurationExit : EXIT_FAILURE
@@ -125,8 +125,8 @@ enum Program {
         return configurationExit
     }
 
-    private static func say(_ text: String) -> Int32 {
-        StandardOutput.say(text)
+    private static func output(_ text: String) -> Int32 {
+        StandardOutput.write(text)
         return 0
     }
 }

@@ -20,7 +20,7 @@ final class CredentialFiles {
     private var isBusy = false
     private var retry: TimerID?
     /// Why the last attempt failed.
-    private(set) var complaint: String?
+    private(set) var writeFailure: String?
 
     init(_ configuration: Configuration, loop: EventLoop, retryEvery: Duration = .seconds(10)) {
         self.loop = loop
@@ -39,7 +39,8 @@ final class CredentialFiles {
     func progress(of role: RotatedRole) -> RotationProgress {
         RotationProgress(
             file: role == .operator ? operatorPath : replicationPath, isStored: stored == wanted,
-            outdatedFile: role == .operator ? named.operatorFile : named.replicationFile, trouble: complaint)
+            outdatedFile: role == .operator ? named.operatorFile : named.replicationFile,
+            failure: writeFailure)
     }
 
     /// This file exists once the replication password has changed on this node. The document forgets that.
@@ -74,10 +75,10 @@ final class CredentialFiles {
     }
 
     private func finish(_ credentials: Credentials, _ failure: String?) {
-        if let failure, failure != complaint {
+        if let failure, failure != writeFailure {
             Log.warning("the cluster's password files can't be written: \(failure)")
         }
-        complaint = failure
+        writeFailure = failure
         isBusy = false
         if let wanted, wanted != credentials { return write(wanted) }
         guard failure != nil else { return }

@@ -22,7 +22,7 @@ final class RollbackHandler {
         request(dryRun: true, for: call) { [self] plan in
             guard plan.verdict == .accepted, let reserve = plan.target else { return call.conclude(plan) }
             ask(reserve) { [self] trial in
-                if let why = trial.objection {
+                if let why = trial.refusal {
                     return call.fail(.refused, "\(reserve) would not serve, so nothing is changed: \(why)")
                 }
                 if let why = trial.obstacle {

@@ -29,14 +29,14 @@ final class UpgradeHandler {
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
-    let parcels: ParcelLink
+    let catalogArchives: CatalogArchiveLink
     private let limit = BackgroundJob.Limit(1)
     /// The newest last. Two commands at once must each find their own.
     private var results: [(request: Request, report: UpgradeReport)] = []
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
-        parcels = ParcelLink(node: node, loop: loop, peers: peers)
+        catalogArchives = CatalogArchiveLink(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.upgradeCheck) { [unowned self] request, reply in reply(work(on: request)) }
         removeLeftovers()
     }

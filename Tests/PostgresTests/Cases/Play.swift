@@ -129,7 +129,7 @@ final class Play {
             results += [server.carryOut(.clone(plan)), server.carryOut(.startStandby(own))]
             _ = try follow(server, first)
         }
-        return results.filter { $0.trouble != nil }.map { "\($0)" }.joined(separator: "\n")
+        return results.filter { $0.failure != nil }.map { "\($0)" }.joined(separator: "\n")
     }
 
     private func configuration(of server: any Server, asPrimary: Bool) -> ManagedConfiguration {

@@ -103,7 +103,7 @@ struct PromotionChecker: Checker {
         return nil
     }
 
-    /// Whether the position lies in the history that the herd had when it chose: what earlier failovers
+    /// Whether the position lies in the history that the cluster had when it chose: what earlier failovers
     /// gave up is not lost again.
     private func isInHistory(_ position: Position, of member: MemberID?, _ before: ClusterDocument) -> Bool {
         switch before.standing(of: position) {

@@ -3,7 +3,7 @@ import Lab
 /// One product's running cluster with its clients, struck by one fault after the other.
 final class Arena {
     /// For writes to return, and then for full strength.
-    static let patience: Duration = .seconds(120)
+    static let timeout: Duration = .seconds(120)
     /// Clients write for so long before each fault, and before a lost machine returns.
     private static let prelude: Duration = .seconds(3)
 
@@ -12,13 +12,13 @@ final class Arena {
     private let cluster: any Contestant
     private var pgbench: SteadyLoad?
     /// Kept open, since logins ten times a second would take the processor from what is measured.
-    private var sessions: [Door: Session] = [:]
+    private var sessions: [Endpoint: Session] = [:]
 
     var load: Compare.Load { pgbench == nil ? .idle : .pgbench }
 
     init(_ product: Product) throws {
         (self.product, version, cluster) = (product, try product.version(), try product.start())
-        try Writer.prepare(cluster.doors[try demandFullStrength()])
+        try Writer.prepare(cluster.endpoints[try demandFullStrength()])
     }
 
     deinit { pgbench?.stop() }
@@ -26,24 +26,25 @@ final class Arena {
     /// Starts pgbench unless it runs; it is never taken away again.
     func put(under wanted: Compare.Load) throws {
         guard wanted == .pgbench, pgbench == nil else { return }
-        pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.doors)
+        pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.endpoints)
     }
 
     func suffer(_ fault: Compare.Fault) throws -> Results.Run {
         let old = try demandFullStrength()
-        let writer = Writer(through: cluster.entrances, staysAtStandbys: cluster.entrances == cluster.doors)
+        let writer = Writer(
+            through: cluster.entrances, staysAtStandbys: cluster.entrances == cluster.endpoints)
         try writer.start()
         defer { writer.stop() }
-        try until("the writer writes", within: Arena.patience) { writer.count > 0 }
+        try until("the writer writes", within: Arena.timeout) { writer.count > 0 }
         pause(Arena.prelude)
-        let start = try strike(fault, old)
+        let start = try inflict(fault, old)
         let struck = Moment.current
         let isReplaced = fault == .machine || fault == .isolated
         // The backends of a killed postmaster go on committing for a moment.
         let staysDown = isReplaced || fault == .postmaster && !product.rejoins
         func firstWrite() -> Writer.Acknowledged? {
             writer.acknowledged.first {
-                $0.at > struck && !(staysDown && $0.door == cluster.doors[old].node)
+                $0.at > struck && !(staysDown && $0.endpoint == cluster.endpoints[old].node)
             }
         }
         let isBack = happens { firstWrite() != nil }
@@ -64,7 +65,7 @@ final class Arena {
         let end = Moment.current
         writer.stop()
         let away = fault == .boot ? (firstWrite()?.at ?? end) - start : writer.longestGap(since: start).length
-        let last = cluster.doors.firstIndex { $0.node == firstWrite()?.door } ?? old
+        let last = cluster.endpoints.firstIndex { $0.node == firstWrite()?.endpoint } ?? old
         return Results.Run(
             product: product.key, version: version, fault: fault, load: load, away: isBack ? away : nil,
             fullStrength: isWhole ? end - returned : nil,
@@ -72,7 +73,7 @@ final class Arena {
     }
 
     /// - Returns: when the fault began. A boot begins when the power returns.
-    private func strike(_ fault: Compare.Fault, _ primary: Int) throws -> Moment {
+    private func inflict(_ fault: Compare.Fault, _ primary: Int) throws -> Moment {
         var start = Moment.current
         switch fault {
         case .switchover: try cluster.switchOver(from: primary)
@@ -93,7 +94,7 @@ final class Arena {
     }
 
     private func happens(_ holds: () -> Bool) -> Bool {
-        let deadline = Moment.current + Arena.patience
+        let deadline = Moment.current + Arena.timeout
         while !holds() {
             if .current > deadline { return false }
             pause(.milliseconds(50))
@@ -118,10 +119,10 @@ final class Arena {
             from pg_stat_replication where state = 'streaming' and flush_lsn is not null
                 and (sync_state <> 'async' or current_setting('synchronous_standby_names') = '')
             """
-        let answers = cluster.doors.map { door -> String? in
-            sessions[door] = sessions[door] ?? (try? Session(door, within: .seconds(1)))
-            let answer = try? sessions[door]?.value(question, within: .seconds(1))
-            if answer == nil { sessions[door] = nil }
+        let answers = cluster.endpoints.map { endpoint -> String? in
+            sessions[endpoint] = sessions[endpoint] ?? (try? Session(endpoint, within: .seconds(1)))
+            let answer = try? sessions[endpoint]?.value(question, within: .seconds(1))
+            if answer == nil { sessions[endpoint] = nil }
             return answer
         }
         guard let primary = answers.firstIndex(of: "2"), answers.count(where: { $0 == "standby" }) == 2,

@@ -53,7 +53,7 @@ struct Compare {
         }
         let results = try Results.read()
         try results.publish()
-        say("\n" + results.table)
+        printLine("\n" + results.table)
     }
 
     /// A cluster that does not return to full strength by itself is made anew for the next run.
@@ -65,7 +65,7 @@ struct Compare {
         try present.put(under: load)
         let run = try present.suffer(fault)
         arena = run.fullStrength == nil ? nil : present
-        say(
+        printLine(
             "\(product.name), \(fault.title), \(load.title): no writes for \(run.away?.forPeople ?? "ever"), "
                 + "full strength \(run.fullStrength.map { "after \($0.forPeople)" } ?? "not reached"), "
                 + "\(run.lost) lost")

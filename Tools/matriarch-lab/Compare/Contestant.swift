@@ -3,9 +3,9 @@ import Lab
 /// Three members of one cluster under somebody's high availability, to be struck by faults.
 protocol Contestant {
     /// The members' own Postgres, no proxy of anybody's between.
-    var doors: [Door] { get }
+    var endpoints: [Endpoint] { get }
     /// Where applications write. Without a proxy they try all members at once, which no driver beats.
-    var entrances: [Door] { get }
+    var entrances: [Endpoint] { get }
     /// The members' machines come first, then those that the product needs beside them.
     var machineCount: Int { get }
     /// The product itself would fail over to either standby.
@@ -22,36 +22,36 @@ protocol Contestant {
 }
 
 /// Matriarch, with the settings that a new cluster has.
-final class HerdContestant: Contestant {
-    private let herd: Herd
-    var doors: [Door] { herd.databaseDoors }
-    var entrances: [Door] { herd.entrances }
-    var machineCount: Int { herd.nodes.count }
+final class ClusterContestant: Contestant {
+    private let cluster: Cluster
+    var endpoints: [Endpoint] { cluster.databaseEndpoints }
+    var entrances: [Endpoint] { cluster.entrances }
+    var machineCount: Int { cluster.nodes.count }
 
     init() throws {
-        herd = try Herd(Herd.Options())
-        try herd.start()
+        cluster = try Cluster(Cluster.Options())
+        try cluster.start()
     }
 
     func isReady(primary: Int) -> Bool {
-        (try? herd.nodes[primary].view()).map(herd.bearsALoss.holds) == true
+        (try? cluster.nodes[primary].view()).map(cluster.bearsALoss.holds) == true
     }
-    func losePower(_ machine: Int) throws { try herd.nodes[machine].losePower() }
-    func returnPower(_ machine: Int) throws { try herd.nodes[machine].returnPower() }
-    func isolate(_ machine: Int) throws { try herd.nodes[machine].cut(.everything) }
-    func heal(_ machine: Int) throws { try herd.nodes[machine].heal() }
-    func killPostmaster(_ member: Int) throws { try herd.nodes[member].kill(.postmaster) }
+    func losePower(_ machine: Int) throws { try cluster.nodes[machine].losePower() }
+    func returnPower(_ machine: Int) throws { try cluster.nodes[machine].returnPower() }
+    func isolate(_ machine: Int) throws { try cluster.nodes[machine].cut(.everything) }
+    func heal(_ machine: Int) throws { try cluster.nodes[machine].heal() }
+    func killPostmaster(_ member: Int) throws { try cluster.nodes[member].kill(.postmaster) }
 
     func switchOver(from member: Int) throws {
-        let outcome = try herd.nodes[member].command("switchover")
+        let outcome = try cluster.nodes[member].command("switchover")
         if outcome.status != 0 { throw LabError("matriarch switchover: \(outcome.error)") }
     }
 
-    var lastWords: String { herd.nodes.map { "--- \($0.name)\n\($0.logTail())" }.joined(separator: "\n") }
+    var lastWords: String { cluster.nodes.map { "--- \($0.name)\n\($0.logTail())" }.joined(separator: "\n") }
 }
 
 extension Contestant where Self: Rival {
-    var entrances: [Door] { doors }
+    var entrances: [Endpoint] { endpoints }
     var machineCount: Int { machines.all.count }
     func losePower(_ machine: Int) throws { try machines.all[machine].losePower() }
     func returnPower(_ machine: Int) throws { try machines.all[machine].returnPower() }

@@ -17,7 +17,7 @@ struct Product {
             Product(
                 key: "matriarch", name: "Matriarch",
                 versionCommand: { [try Programs.find()["matriarchd"], "--version"] },
-                start: { try HerdContestant() }),
+                start: { try ClusterContestant() }),
             Product(key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni) {
                 var settings = PatroniCluster.Settings()
                 (settings.ttl, settings.loopWait, settings.retryTimeout) = (20, 1, 3)

@@ -20,7 +20,7 @@ struct ArchiveBacklog {
 
     /// A round gives up on an archive that has failed so often.
     private static let mostFailures = 3
-    private static let siblingPatience = Duration.seconds(60)
+    private static let siblingTimeout = Duration.seconds(60)
     private static let longestFileLimit = Duration.seconds(960)
 
     init(
@@ -161,7 +161,7 @@ struct ArchiveBacklog {
 
     /// - Returns: false while another member may still bring the file.
     private mutating func giveUp(on file: InheritedWAL.File) -> Bool {
-        let end = memory.siblingsAwaitedUntil ?? Deadline.after(Self.siblingPatience)
+        let end = memory.siblingsAwaitedUntil ?? Deadline.after(Self.siblingTimeout)
         memory.siblingsAwaitedUntil = end
         guard file.kind != .segment || others.siblings.isEmpty || Deadline.isPast(end) else {
             hasWorkLeft = true

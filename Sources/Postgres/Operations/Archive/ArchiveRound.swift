@@ -9,7 +9,7 @@ struct ArchiveRound {
     /// No further file is begun after this time.
     var length = Duration.seconds(10)
     /// An archiver that spends this long on one file hangs.
-    var patience = Duration.seconds(60)
+    var failingTime = Duration.seconds(60)
     /// In seconds. A segment may wait for `archive_timeout`, within these bounds.
     private static let (shortestWait, longestWait): (Int64, Int64) = (20, 60)
 
@@ -17,7 +17,7 @@ struct ArchiveRound {
         let session = try context.openSession()
         let primary = try ArchivingPrimary(session, in: context)
         var memory = context.verified.archiveMemory(of: primary.subject)
-        let own = try OwnWAL(primary: primary, context: context).survey(&memory, patience: patience)
+        let own = try OwnWAL(primary: primary, context: context).survey(&memory, timeout: failingTime)
         var backlog = ArchiveBacklog(primary, own, siblings: plan.siblings, memory: memory, in: context)
         try backlog.work(from: plan.from, until: Deadline.after(length))
         // Only now, because what is settled as missing must also be reported.

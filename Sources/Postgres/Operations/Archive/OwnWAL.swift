@@ -21,7 +21,7 @@ struct OwnWAL {
     let primary: ArchivingPrimary
     let context: OperationContext
 
-    func survey(_ memory: inout ArchiveMemory, patience: Duration) throws -> Survey {
+    func survey(_ memory: inout ArchiveMemory, timeout: Duration) throws -> Survey {
         let marks = ArchiveMarks(context.wal)
         var survey = Survey(firstUnarchived: try firstUnarchived(marks), ready: try marks.ready())
         let failures = try primary.archiver.failures()
@@ -39,8 +39,8 @@ struct OwnWAL {
             let cause = isInherited ? nil : try cause(ofFailureOn: name, &memory)
             survey.failure = "\(means) fails on \(name)" + (cause.map { ": \($0)" } ?? "")
             if isInherited { survey.blocker = name }
-        } else if BootClock.now() - head.since >= patience.nanoseconds {
-            survey.failure = "\(head.name) has been waiting for \(patience) or more: the archive hangs"
+        } else if BootClock.now() - head.since >= timeout.nanoseconds {
+            survey.failure = "\(head.name) has been waiting for \(timeout) or more: the archive hangs"
         }
         // An archiver that has given up would sleep for a minute.
         if head.name == before?.name { try primary.archiver.wake() }

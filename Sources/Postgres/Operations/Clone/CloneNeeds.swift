@@ -20,10 +20,10 @@ struct CloneNeeds {
 
     private static let interval = Duration.seconds(2)
     /// The attempt fails after this time, so that the next one has the cluster's newest settings.
-    private static let patience = Duration.seconds(300)
+    private static let timeout = Duration.seconds(300)
 
     func wait(_ doing: String) throws {
-        let end = Deadline.after(Self.patience)
+        let end = Deadline.after(Self.timeout)
         var told: String?
         while true {
             let lacks = try lacks()

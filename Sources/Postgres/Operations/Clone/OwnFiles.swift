@@ -25,10 +25,10 @@ struct OwnFiles {
         }
         func isMissing(_ name: String) -> Bool { !Files.exists(instance.data(name)) }
         _ = try bring { name in isMissing(name) && Self.certificates.contains(where: name.hasSuffix) }
-        guard let reason = isForeign ? "it belongs to other data" : objection else { return [] }
+        guard let reason = isForeign ? "it belongs to other data" : refusal else { return [] }
         try Files.removeDurably(instance.data(ClusterSettingsFile.provenName))
         var aside = try bring { isMissing($0) || $0.hasSuffix(".conf") }
-        if objection != nil {
+        if refusal != nil {
             aside += try bring { name in
                 let names = (try? Files.list("\(backup)/\(name)")) ?? []
                 return names.contains { $0.hasSuffix(".conf") } && !Files.isMountPoint(instance.data(name))
@@ -41,7 +41,7 @@ struct OwnFiles {
     }
 
     /// Why Postgres can't read the configuration; nil when it can.
-    private var objection: String? {
+    private var refusal: String? {
         do {
             _ = try instance.run(
                 "postgres", ["-D", instance.dataDirectory, "-C", "data_directory"], limit: 20)

@@ -37,7 +37,7 @@ struct Configure {
                 // Nothing depends on the functions, so clients do not wait for them.
                 Log.warning("the functions for applications are missing", [("error", "\(error)")])
             }
-            do { try WriteBar(context: context, session: session).bring(configuration) } catch {
+            do { try ReadOnlyMode(context: context, session: session).bring(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
                 context.note("disk_read_only_at is not applied to all roles and sessions: \(error)")
             }
@@ -68,7 +68,7 @@ struct Configure {
         }
     }
 
-    /// Clients do not wait for slots. Each round of `TendSlots` creates the missing ones.
+    /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
     private func tryToBringSlots(_ session: Session, _ wanted: [String], in context: OperationContext) {
         do { try PhysicalSlots(context: context).bringSlots(session, wanted) } catch {
             Log.warning("a member may lack its replication slot", [("error", "\(error)")])

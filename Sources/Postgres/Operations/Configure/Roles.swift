@@ -51,8 +51,8 @@ struct Roles {
             try grantRewind(session, credentials.replicationRole)
             try shield(credentials.replicationRole, session)
         } catch {
-            // Standbys stream without these rights, so clients do not wait. Each round of `TendSlots` tries
-            // again.
+            // Standbys stream without these rights, so clients do not wait. Each round of `MaintainSlots`
+            // tries again.
             failure =
                 "clones and rewinds may fail, since \(credentials.replicationRole) lacks a "
                 + "privilege: \(error)"

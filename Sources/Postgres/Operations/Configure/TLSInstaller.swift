@@ -38,8 +38,8 @@ struct TLSInstaller {
         }
         try ClientTLS(instance).install(security.keys, role: configuration.credentials.replicationRole)
         let plan = try TLSPlan(security.tls, own, instance, isRunning: session != nil)
-        let complaint = plan.complaints.isEmpty ? nil : plan.complaints.joined(separator: "; ")
-        if context.verified.isNews("certificates", complaint), let complaint { context.note(complaint) }
+        let failure = plan.failures.isEmpty ? nil : plan.failures.joined(separator: "; ")
+        if context.verified.isNews("certificates", failure), let failure { context.note(failure) }
 
         let authority = ClusterAuthority(security.keys)
         let names =

@@ -27,7 +27,7 @@ struct MakeRoom {
         let instance = context.instance
         let session = try context.openSession()
         if let role = plan.onlyWriter {
-            try WriteBar(context: context, session: session).endWriters(except: role)
+            try ReadOnlyMode(context: context, session: session).endWriters(except: role)
         }
         try context.verified.cloneFiles.withLockIfAvailable { _ in
             // A session that still answers proves that no clone has run since the round began.

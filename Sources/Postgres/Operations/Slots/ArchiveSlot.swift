@@ -12,7 +12,7 @@ struct ArchiveSlot {
     static let name = "matriarch_archive"
 
     /// - Parameter isLost: set when Postgres has removed WAL that the slot was to keep.
-    func tend(_ hold: ArchiveHold, isStandby: Bool, isLost: inout Bool) throws {
+    func maintain(_ hold: ArchiveHold, isStandby: Bool, isLost: inout Bool) throws {
         let status = try query(
             "select coalesce(wal_status, '') from pg_replication_slots where slot_name = $1")
         if status != nil, status == "lost" || hold == .release {

@@ -31,7 +31,7 @@ struct PhysicalSlots {
         for name in wanted where !present.contains(name) { try create(session, name) }
     }
 
-    func tendPhysical(_ session: Session, _ goals: [SlotGoal]) throws {
+    func maintainPhysical(_ session: Session, _ goals: [SlotGoal]) throws {
         let slots = try ownSlots(session)
         for goal in goals {
             // The slot is missing if the session broke while it was being recreated.

@@ -19,7 +19,7 @@ package struct SlotCopies {
         return try Session.open(parameters, inOneOf: [database], until: context.deadline)
     }
 
-    func tendSlotCopies(_ session: Session, _ care: SlotCare) throws {
+    func maintainSlotCopies(_ session: Session, _ care: SlotCare) throws {
         var record = try SlotRecord.read(instance)
         let hadCopies = !record.copies.isEmpty
         for slot in try SlotInventory(context: context).standbySlots(session)

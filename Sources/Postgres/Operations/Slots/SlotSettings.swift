@@ -17,7 +17,7 @@ struct SlotSettings {
     /// A failure is reported once, and does not keep the round from the slots themselves.
     ///
     /// - Parameter standbys: those that stream from this primary; nil on a standby.
-    func tendSlotSettings(_ session: Session, standbys: [SlotCare.Standby]?) {
+    func maintainSlotSettings(_ session: Session, standbys: [SlotCare.Standby]?) {
         var failure: String?
         do {
             let hasCopies = try standbys == nil && !SlotRecord.read(instance).copies.isEmpty

@@ -47,7 +47,7 @@ struct StartSettings {
     func ownSize(_ name: String) throws -> Int {
         let text: String
         do { text = try settingAtStart(name) } catch {
-            throw PostgresError.refused("reading the settings", PostgresInstance.complaint(in: "\(error)"))
+            throw PostgresError.refused("reading the settings", PostgresInstance.errorMessage(in: "\(error)"))
         }
         guard let size = Int(text) else {
             throw PostgresError.refused("reading the settings", "\(name) is '\(text)'")

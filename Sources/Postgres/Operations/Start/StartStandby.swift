@@ -37,7 +37,7 @@ struct StartStandby {
         }
         if !control.wasRecovering {
             try SlotLoading(context: context).adoptOwnSlots()
-            ArchiveRest(context: context).noteLeftovers()
+            LeftoverWAL(context: context).noteLeftovers()
         }
         try SlotLoading(context: context).prepareSlotCopies()
         try Launcher(context: context).start(after: control)

@@ -39,7 +39,7 @@ struct StartProof {
         if Deadline.isPast(dueAt) || haveFilesChanged || areOtherFiles || settings != self.settings {
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
             self.settings = settings
-            outcome = Result { try objection(at: instance) }
+            outcome = Result { try refusal(at: instance) }
             installed = try? instance.run("postgres", ["--version"], limit: 10).trimmed
             dueAt = Deadline.after(fault(on: member) == nil ? Self.interval : Self.intervalWhileFailing)
         }
@@ -59,7 +59,7 @@ struct StartProof {
 
     /// A trial server is small and runs in the agent's sandbox, so it may fail where Postgres does not. An
     /// error that it has with the files of a start that has just succeeded is recorded, and does not count.
-    private func objection(at instance: PostgresInstance) throws -> String? {
+    private func refusal(at instance: PostgresInstance) throws -> String? {
         guard let failure = try DryStart(TrialServer(instance)).failure() else { return nil }
         let record = instance.runtimeDirectory + "/disproved-objection"
         if hasJustStartedWithTheseFiles(instance) { try Files.replace(record, failure) }
@@ -81,9 +81,9 @@ struct StartProof {
 
     private func fault(on member: MemberID) -> ReadinessFault? {
         switch outcome {
-        case .success(let objection):
+        case .success(let refusal):
             let remedy = "correct that on \(member) before Postgres is restarted"
-            return objection.map { ReadinessFault(.start, "Postgres would not start: \($0)", remedy: remedy) }
+            return refusal.map { ReadinessFault(.start, "Postgres would not start: \($0)", remedy: remedy) }
         case .failure(let error):
             return ReadinessFault(
                 .start, "the next start of Postgres could not be tried: \(error)",

@@ -1,0 +1,207 @@
+/// What users of patronictl and repmgr type. Only a command line that our own table refuses is looked up
+/// here, so no habit changes the meaning of one of our commands.
+enum ForeignCommandTable {
+    static let all = adding(patroniFlags, to: patroni) + adding(repmgrFlags, to: repmgr) + [logs]
+
+    static let settingsAdvice = """
+        use: matriarch config set KEY=VALUE, for Postgres' settings and for lease_duration (Patroni's ttl), \
+        synchronous_mode (off, quorum, quorum_strict) and maximum_lag_on_failover; for pg_hba: \
+        matriarch access set FILE
+        """
+
+    private static func adding(_ flags: [ForeignCommand.Flag], to foreignCommands: [ForeignCommand])
+        -> [ForeignCommand]
+    {
+        foreignCommands.map { foreign in
+            var foreign = foreign
+            foreign.flags += flags
+            return foreign
+        }
+    }
+
+    /// The other tool's file or address may lead to another cluster than this machine's.
+    private static let local = ForeignCommand.Flag.Effect.refused(
+        "leave it out: matriarch asks the agent of this machine, which --config FILE names by its "
+            + "matriarch.conf")
+
+    private static let logs = ForeignCommand(
+        "logs",
+        advice: """
+            use: matriarch events (history of the cluster), journalctl -u matriarchd (agent's log), \
+            journalctl -u matriarch-guard (server log)
+            """)
+
+    // MARK: patronictl
+
+    private static let patroniFlags = [
+        ForeignCommand.Flag("-c --config-file -d --dcs-url --dcs =", local),
+        ForeignCommand.Flag("-k --insecure", .ignored),
+        ForeignCommand.Flag("--group =", .refused("leave it out: there are no Citus groups")),
+    ]
+
+    private static let format = ForeignCommand.Flag(
+        "-f --format =", .choice(["json": ["--json"], "pretty": []], otherwise: "use: --json"))
+    private static let watch = ForeignCommand.Flag("-W -w --watch", .watch)
+    private static let unasked = ForeignCommand.Flag("--force", .ignored)
+    private static let wait = ForeignCommand.Flag("--wait", .ignored)
+    private static let scheduled = ForeignCommand.Flag("--scheduled =", .scheduled)
+    private static let byName = ForeignCommand.Flag.Effect.refused(
+        "name the member, or use --rolling for all; `matriarch status` shows roles and pending restarts")
+
+    private static let handOver = [
+        ForeignCommand.Flag("--candidate =", .becomes("to")),
+        ForeignCommand.Flag("--leader --primary --master =", .primary),
+        ForeignCommand.Flag("--force", .force), scheduled,
+    ]
+
+    private static let patroni = [
+        ForeignCommand(
+            "list", runs: "status", .cluster,
+            flags: [
+                format, watch, ForeignCommand.Flag("-e --extended", .becomes("wide")),
+                ForeignCommand.Flag("-t --timestamp", .ignored),
+            ]),
+        ForeignCommand("topology", runs: "status --wide", .cluster, flags: [watch]),
+        ForeignCommand("history", runs: "events", .cluster, flags: [format]),
+        ForeignCommand("show-config", runs: "config show", .cluster),
+        ForeignCommand(
+            "edit-config", runs: "config set", .cluster,
+            flags: [
+                ForeignCommand.Flag("-p --pg =", .setting(prefix: "")),
+                ForeignCommand.Flag("-s --set =", .setting(prefix: "postgresql.parameters.")),
+                ForeignCommand.Flag("--apply --replace =", .refused(settingsAdvice)),
+                ForeignCommand.Flag("-q --quiet", .ignored), unasked,
+            ]),
+        ForeignCommand("switchover", runs: "switchover", .clusterOrTarget, flags: handOver),
+        ForeignCommand("failover", runs: "failover", .clusterOrTarget, flags: handOver),
+        ForeignCommand(
+            "restart", runs: "restart", .clusterAndNode,
+            flags: [
+                scheduled, unasked, ForeignCommand.Flag("--pending --any", byName),
+                ForeignCommand.Flag("-r --role --pg-version =", byName),
+                ForeignCommand.Flag(
+                    "--timeout =", .refused("leave it out: the setting stop_timeout bounds the stop")),
+            ]),
+        ForeignCommand(
+            "reinit", runs: "reinit", .clusterAndNode,
+            flags: [
+                unasked, wait,
+                ForeignCommand.Flag(
+                    "--from-leader", .refused("leave it out: the tag clonefrom chooses the source")),
+            ]),
+        ForeignCommand(
+            "flush", runs: "--abort", .flush,
+            flags: [
+                unasked, ForeignCommand.Flag("-r --role =", .refused("use: matriarch restart NODE --abort")),
+            ]),
+        ForeignCommand("pause", runs: "pause", .cluster, flags: [wait]),
+        ForeignCommand("resume", runs: "resume", .cluster, flags: [wait]),
+        ForeignCommand(
+            "dsn", runs: "url", .cluster,
+            flags: [
+                ForeignCommand.Flag(
+                    "-r --role =",
+                    .choice(
+                        [
+                            "leader": [], "primary": [], "master": [], "replica": ["--readonly"],
+                            "standby": ["--readonly"], "any": ["--readonly"],
+                        ], otherwise: "use: matriarch url, or matriarch url --readonly")),
+                ForeignCommand.Flag("-m --member =", .refused("use: matriarch member list, for its address")),
+            ]),
+        ForeignCommand("query", advice: "use: matriarch connect -- -c 'SQL', which runs psql on the primary"),
+        ForeignCommand(
+            "version",
+            advice: "use: matriarch version; matriarch status --json has the versions of all members"),
+        ForeignCommand(
+            "reload",
+            advice: "use: systemctl reload matriarchd, on the node whose matriarch.conf changed; "
+                + "matriarch config set needs no reload"),
+        ForeignCommand(
+            "remove",
+            advice: "use: matriarch member remove NODE for one member, or matriarch release to leave plain "
+                + "Postgres; there is no DCS to clean"),
+        ForeignCommand(
+            "promote-cluster", "demote-cluster",
+            advice: "there are no standby clusters: one cluster spans the regions; use: "
+                + "matriarch region move REGION"),
+    ]
+
+    // MARK: repmgr
+
+    private static let repmgrFlags = [
+        ForeignCommand.Flag(
+            "-f --config-file -d --dbname -h --host -p --port -U --username -D --pgdata =", local),
+        ForeignCommand.Flag("-b --pg_bindir -L --log-level -S --superuser -R --remote-user =", .ignored),
+        ForeignCommand.Flag("-q --quiet -t --terse -v --verbose --log-to-file --compact", .ignored),
+        ForeignCommand.Flag("--csv", .refused("use: --json")),
+        ForeignCommand.Flag(
+            "--node-id =", .refused("members have names, not numbers: see matriarch member list")),
+    ]
+
+    private static let repmgr = [
+        ForeignCommand(
+            "cluster show", "service status", "daemon status", runs: "status",
+            flags: [ForeignCommand.Flag("--detail", .becomes("wide"))]),
+        ForeignCommand("node status", runs: "status --wide"),
+        ForeignCommand(
+            "cluster event", "cluster events", runs: "events",
+            flags: [
+                ForeignCommand.Flag("--node-name =", .becomes("node")),
+                ForeignCommand.Flag("--limit =", .refused("use: matriarch events --since 2h")),
+                ForeignCommand.Flag(
+                    "--event =", .refused("use: matriarch events --all --json, and select by kind")),
+            ]),
+        ForeignCommand("cluster crosscheck", "cluster matrix", runs: "doctor"),
+        ForeignCommand(
+            "node check", runs: "doctor",
+            flags: [
+                ForeignCommand.Flag(
+                    "--nagios --archive-ready --downstream --upstream --replication-lag --role --slots "
+                        + "--missing-slots --repmgrd --data-directory-config",
+                    .refused("use: matriarch doctor for all checks, or matriarch status --check in a monitor")
+                )
+            ]),
+        ForeignCommand(
+            "standby switchover", runs: "switchover", .thisNode,
+            flags: [
+                ForeignCommand.Flag("--siblings-follow --force-rewind --repmgrd-no-pause", .ignored),
+                ForeignCommand.Flag(
+                    "--repmgrd-force-unpause", .refused("use: matriarch resume, before the switchover")),
+                ForeignCommand.Flag("-F --force", .force),
+                ForeignCommand.Flag(
+                    "--always-promote", .refused("leave it out: a switchover loses no commit")),
+            ]),
+        ForeignCommand("service pause", "daemon pause", runs: "pause"),
+        ForeignCommand("service unpause", "daemon unpause", runs: "resume"),
+        ForeignCommand(
+            "standby promote",
+            advice: "a lost primary is replaced automatically, and matriarch explain says what that waits "
+                + "for; to choose the member, use: matriarch failover --to NODE"),
+        ForeignCommand(
+            "standby follow", "node rejoin",
+            advice: "none is needed: a member follows the primary by itself, after pg_rewind if need be; "
+                + "see matriarch status"),
+        ForeignCommand(
+            "standby clone",
+            advice: "a new node clones by itself when matriarchd starts with peers set; for a member, use: "
+                + "matriarch reinit NODE"),
+        ForeignCommand(
+            "primary register", "standby register",
+            advice: "none is needed: a node joins when matriarchd starts; to keep existing data, use: "
+                + "matriarch adopt DIR"),
+        ForeignCommand(
+            "witness register",
+            advice: "none is needed: start matriarchd with node_kind = 'witness'; see matriarch member list"),
+        ForeignCommand(
+            "primary unregister", "standby unregister", "witness unregister",
+            advice: "use: matriarch member remove NODE"),
+        ForeignCommand(
+            "node service",
+            advice: "use: matriarch restart for Postgres alone, or systemctl start|stop|reload matriarchd"),
+        ForeignCommand(
+            "daemon start", "daemon stop",
+            advice: "use: systemctl start|stop matriarchd, which starts and stops Postgres too; to end only "
+                + "automatic failover: matriarch pause"),
+        ForeignCommand("cluster cleanup", advice: "none is needed: each member keeps only its newest events"),
+    ]
+}

@@ -1,0 +1,174 @@
+/// A command line of patronictl or repmgr in our words.
+struct ForeignCommandTranslation {
+    private(set) var arguments: [String] = []
+    private(set) var assumptions = Assumptions()
+
+    private typealias Given = (flag: ForeignCommand.Flag, spelling: String, value: String?)
+
+    /// A command line as one habit reads it.
+    private struct Reading {
+        var words: [String] = []
+        var foreign: [Given] = []
+        /// Flags that the habit does not know, with their values. Our parser judges them.
+        var others: [String] = []
+
+        init(_ arguments: [String], flags: [ForeignCommand.Flag]) {
+            var rest = arguments[...]
+            while let argument = rest.popFirst() {
+                guard argument.hasPrefix("-"), argument.count > 1 else {
+                    words.append(argument)
+                    continue
+                }
+                if argument == "--" {
+                    words += rest
+                    return
+                }
+                var (spelling, value) = Self.parts(of: argument)
+                let hasNext = value == nil && rest.first?.hasPrefix("--") == false
+                guard let flag = flags.first(where: { $0.spellings.contains(spelling) }),
+                    value == nil || flag.takesValue || spelling.hasPrefix("--") || spelling == "-w"
+                else {
+                    others.append(argument)
+                    if hasNext, ArgumentParser.takesValue(String(spelling.dropFirst(2))) {
+                        others.append(rest.removeFirst())
+                    }
+                    continue
+                }
+                if case .watch = flag.effect, rest.first.flatMap(Double.init) != nil { rest.removeFirst() }
+                if flag.takesValue, hasNext { value = rest.removeFirst() }
+                foreign.append((flag, spelling, value))
+            }
+        }
+
+        /// `--format=json` and `-fjson` carry their value.
+        private static func parts(of argument: String) -> (spelling: String, value: String?) {
+            let isLong = argument.hasPrefix("--")
+            let spelling = String(isLong ? argument.prefix { $0 != "=" } : argument.prefix(2))
+            let value = argument.dropFirst(spelling.count + (isLong ? 1 : 0))
+            return (spelling, spelling == argument ? nil : String(value))
+        }
+    }
+
+    /// Nil when the command is none of the other tools'.
+    static func of(_ arguments: [String]) throws(UsageError) -> ForeignCommandTranslation? {
+        let asked = arguments.first == "help" ? Array(arguments.dropFirst()) + ["--help"] : arguments
+        for foreign in ForeignCommandTable.all {
+            var reading = Reading(asked, flags: foreign.flags)
+            for name in foreign.names {
+                let words = name.split(separator: " ").map(String.init)
+                guard reading.words.starts(with: words) else { continue }
+                reading.words.removeFirst(words.count)
+                // One of our own commands, with a mistake that our parser has named.
+                if CommandTable.entry(name) != nil, reading.words.isEmpty, reading.foreign.isEmpty {
+                    return nil
+                }
+                return try ForeignCommandTranslation(name, foreign.meaning, reading)
+            }
+        }
+        return nil
+    }
+
+    private init(_ name: String, _ meaning: ForeignCommand.Meaning, _ reading: Reading) throws(UsageError) {
+        switch meaning {
+        case .advice(let advice): throw UsageError(description: "\(name): \(advice)")
+        case .runs(let words, let operands):
+            arguments = words + reading.others
+            if reading.others.contains("--help") { return }
+            for given in reading.foreign { try take(given) }
+            if words == ["config", "set"] { try takeSettings(reading.foreign, of: name) }
+            try take(reading.words, as: operands, of: name)
+        }
+    }
+
+    // MARK: Flags
+
+    private mutating func take(_ given: Given) throws(UsageError) {
+        let (flag, spelling, value) = given
+        if case .refused(let advice) = flag.effect { throw UsageError(description: "\(spelling): \(advice)") }
+        if flag.takesValue, value?.isEmpty ?? true {
+            throw UsageError(description: "\(spelling): a value is missing")
+        }
+        switch flag.effect {
+        case .becomes(let name): arguments.append("--\(name)" + (value.map { "=\($0)" } ?? ""))
+        case .ignored, .refused, .setting: break
+        case .choice(let choices, let advice):
+            guard let flags = choices[value ?? ""] else {
+                throw UsageError(description: "\(spelling) \(value ?? ""): \(advice)")
+            }
+            arguments += flags.filter { !arguments.contains($0) }
+        case .force:
+            assumptions.notes.append(
+                "\(spelling) is left out, since nothing is asked. A loss of commits is accepted only by "
+                    + "`matriarch failover --to NODE --force`")
+        case .watch: arguments.append("--watch")
+        case .scheduled: if let value, value != "now" { arguments.append("--at=\(value)") }
+        case .primary: assumptions.primary = value
+        }
+    }
+
+    /// Patroni reads a value as YAML: quotes are no part of it, and `null` removes the setting.
+    private mutating func takeSettings(_ flags: [Given], of name: String) throws(UsageError) {
+        var (set, reset): ([String], [String]) = ([], [])
+        for (flag, spelling, text) in flags {
+            guard case .setting(let prefix) = flag.effect, let text else { continue }
+            guard text.hasPrefix(prefix), let equals = text.firstIndex(of: "=") else {
+                let key = text.prefix { $0 != "=" }
+                throw UsageError(description: "\(spelling) \(key): \(ForeignCommandTable.settingsAdvice)")
+            }
+            let key = text[..<equals].dropFirst(prefix.count)
+            let value = text[equals...].dropFirst()
+            if ["", "null", "Null", "NULL", "~"].contains(value) {
+                reset.append(String(key))
+            } else {
+                let isQuoted = value.wholeMatch(of: #/'[^']*'|"[^"\\]*"/#) != nil
+                set.append("\(key)=\(isQuoted ? value.dropFirst().dropLast() : value)")
+            }
+        }
+        guard set.isEmpty != reset.isEmpty else {
+            let mixed = "use: matriarch config set KEY=VALUE, and then matriarch config reset KEY"
+            throw UsageError(
+                description: "\(name): \(set.isEmpty ? ForeignCommandTable.settingsAdvice : mixed)")
+        }
+        if set.isEmpty { arguments[1] = "reset" }
+        arguments += ["--"] + set + reset
+    }
+
+    // MARK: Operands
+
+    private mutating func take(_ words: [String], as operands: ForeignCommand.Operands, of name: String)
+        throws(UsageError)
+    {
+        var words = words
+        switch operands {
+        case .none: break
+        case .thisNode: assumptions.target = .thisNode
+        case .cluster: assumptions.cluster = words.isEmpty ? nil : words.removeFirst()
+        case .clusterOrTarget:
+            if !words.isEmpty { assumptions.target = .clusterOrMember(words.removeFirst()) }
+        case .clusterAndNode:
+            guard (1...2).contains(words.count) || words.isEmpty && arguments.contains("--rolling") else {
+                throw UsageError(description: "\(name): \(Assumptions.oneMember(name))")
+            }
+            if words.count == 2 || arguments.contains("--rolling") {
+                assumptions.cluster = words.isEmpty ? nil : words.removeFirst()
+            } else {
+                assumptions.member = words.first
+            }
+            return arguments += ["--"] + words
+        case .flush:
+            guard let kind = words.popLast(), ["restart", "switchover"].contains(kind),
+                words.count <= (kind == "restart" ? 2 : 1)
+            else {
+                throw UsageError(
+                    description:
+                        "\(name): use: matriarch switchover --abort, or matriarch restart [NODE] --abort")
+            }
+            assumptions.cluster = words.isEmpty ? nil : words.removeFirst()
+            return arguments = [kind] + arguments + ["--"] + words
+        }
+        if let surplus = words.first {
+            let pointer = HelpText.pointer(for: CommandTable.entry(name))
+            throw UsageError(description: "'\(surplus)' is more than '\(name)' takes\n\(pointer)")
+        }
+    }
+}

@@ -1,0 +1,124 @@
+internal import Supervision
+
+/// The members in their regions, and what happened.
+extension Page {
+    var cluster: HTML {
+        let home = report.status.primaryRegion
+        let regions = Set(report.status.members.map(\.region)).sorted { left, right in
+            (left != home ? 1 : 0, left) < (right != home ? 1 : 0, right)
+        }
+        let fields = regions.map { region -> HTML in
+            let members = report.status.members.filter { $0.region == region }
+            let note: HTML = region == home ? " <span>primary region</span>" : .none
+            return """
+                <section class="field\(region == home ? " home" : "")"><h2>\(region)\(note)</h2>
+                <ul>\(members.map(node))</ul></section>
+
+                """
+        }
+        return "<section id=\"herd\" aria-label=\"Members\">\(fields)</section>"
+    }
+
+    private func node(_ line: StatusReport.Line) -> HTML {
+        let isPrimary = line.name == report.status.primary
+        let isFollowing = !isPrimary && line.role == .replica && line.serving
+        let follows: HTML = isFollowing ? " data-follows=\"\(upstream(line) ?? "")\"" : .none
+        let classes = "node \(tone(line))\(isPrimary ? " primary" : "")"
+        return """
+            <li id="node-\(line.name)" class="\(classes)" \
+            data-role="\(isPrimary ? "primary" : line.role.rawValue)" \
+            data-lag="\(line.lagBytes.map(String.init) ?? "")" data-lsn="\(line.lsn?.bytes ?? 0)"\(follows)>
+            <span class="role">\(role(line, isPrimary))</span>
+            <h3><a id="to-\(line.name)" href="\(address(line))">\(line.name)</a></h3>
+            <p>\(doing(line, isPrimary))</p>\(why(line))
+            <p class="soft">\(line.voter ? "votes" : "no vote")\(checks(line))</p>
+            <div class="curve"></div></li>
+
+            """
+    }
+
+    /// The same page as that member draws it.
+    private func address(_ line: StatusReport.Line) -> String {
+        let host = line.address.contains(":") ? "[\(line.address)]" : line.address
+        return "http://\(host):\(report.port)/ui"
+    }
+
+    private func tone(_ line: StatusReport.Line) -> String {
+        if line.serving { return line.failedProofs.isEmpty ? "good" : "bad" }
+        switch line.state {
+        case .starting, .cloning, .rewinding, .joining, .fenced, .started: return "wait"
+        case .stopped, .failed, .unreachable: return "bad"
+        }
+    }
+
+    /// In a region with a relay only that one has the log from the primary.
+    private func upstream(_ line: StatusReport.Line) -> String? { line.upstream ?? report.status.primary }
+
+    private func role(_ line: StatusReport.Line, _ isPrimary: Bool) -> String {
+        if isPrimary { return "primary" }
+        return line.role == .none ? line.state.rawValue : line.role.rawValue
+    }
+
+    private func doing(_ line: StatusReport.Line, _ isPrimary: Bool) -> String {
+        if !line.reachable {
+            return line.ageMilliseconds.map { "last seen \(age($0)) ago" }
+                ?? "not seen since this agent started"
+        }
+        if isPrimary { return "takes writes" }
+        switch line.role {
+        case .witness: return "holds no data, and votes"
+        case .replica where line.serving:
+            let behind = line.lagBytes.map { $0 == 0 ? "up to date" : "\(Figures.rough($0)) behind" }
+            return "follows \(upstream(line) ?? "the primary"), \(behind ?? "lag not known")"
+        case .replica: return "is not streaming"
+        case .primary, .none: return line.state.rawValue
+        }
+    }
+
+    private func why(_ line: StatusReport.Line) -> HTML {
+        if let fault = line.failedProofs.first {
+            return "<p class=\"why\">not ready: \(fault.reason); \(fault.remedy)</p>"
+        }
+        guard !line.serving, line.reachable, let reason = line.reason else { return .none }
+        return "<p class=\"why\">\(reason)</p>"
+    }
+
+    private func checks(_ line: StatusReport.Line) -> String {
+        let failing = line.checks.failing
+        let version = line.version.map { ", Postgres \($0)" } ?? ""
+        guard line.reachable, !failing.isEmpty else { return version }
+        return version + ", check fails: " + failing.joined(separator: ", ")
+    }
+
+    private func age(_ milliseconds: Int64) -> String {
+        let seconds = milliseconds / 1000
+        switch seconds {
+        case ..<120: return "\(seconds) s"
+        case ..<7200: return "\(seconds / 60) min"
+        default: return "\(seconds / 3600) h"
+        }
+    }
+
+    // MARK: what happened
+
+    private static let eventsShown = 15
+
+    /// Refused commands are left out: they changed nothing, and `matriarch events` has them.
+    var events: HTML {
+        let history = report.news.filter { $0.kind != EventKind.refused.rawValue }
+        let newest = history.suffix(Self.eventsShown).reversed().map { event -> HTML in
+            let phases = event.phases.map {
+                "\($0.name) \(Figures.short(($0.milliseconds / 10).rounded() / 100)) s"
+            }
+            let detail: HTML = phases.isEmpty ? .none : "<small>\(phases.joined(separator: ", "))</small>"
+            return """
+                <li><time datetime="\(event.time)" title="\(event.time)">\
+                \(event.time.dropFirst(11).prefix(8)) UTC</time>\
+                <span class="\(event.level)">\(event.text)\(detail)</span><i>\(event.node)</i></li>
+
+                """
+        }
+        let list: HTML = newest.isEmpty ? "<p class=\"soft\">Nothing yet.</p>" : "<ol>\(newest)</ol>"
+        return "<section id=\"events\"><h2>What happened</h2>\(list)</section>"
+    }
+}

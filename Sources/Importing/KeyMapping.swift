@@ -1,0 +1,22 @@
+/// What becomes of keys that turn into no setting of ours.
+struct KeyMapping {
+    let kind: Translation.Fate
+    let keys: [String]
+    let text: String
+
+    /// - Parameter keys: separated by spaces.
+    init(_ kind: Translation.Fate, _ keys: String, _ text: String) {
+        (self.kind, self.text) = (kind, text)
+        self.keys = keys.split(whereSeparator: \.isWhitespace).map(String.init)
+    }
+
+    static let hook = "hook_command is the nearest, but it gets other arguments (operate/hooks.md)."
+    static let fromArchive = "Standbys get WAL by streaming only, never from an archive."
+    static let failoverTime = "A lost primary is replaced after lease_duration, 5 s (operate/timeouts.md)."
+
+    /// The part of an unknown key that is safe to show. A missing space makes `password:secret` one key.
+    static func shown(_ key: String) -> String {
+        let name = key.prefix { $0.isLetter || $0.isNumber || "_-.".contains($0) }.prefix(80)
+        return name.endIndex == key.endIndex ? key : name + "…"
+    }
+}

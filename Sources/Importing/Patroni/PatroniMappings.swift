@@ -1,0 +1,96 @@
+/// The keys of Patroni that turn into no setting of ours.
+enum PatroniMappings {
+    static let stores = ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "raft"]
+
+    static let local = [
+        KeyMapping(.needless, "namespace " + stores.joined(separator: " "), "The agents need no DCS."),
+        KeyMapping(
+            .needless,
+            """
+            ctl restapi.authentication restapi.auth restapi.allowlist restapi.allowlist_include_members
+            restapi.connect_address restapi.request_queue_size
+            """, "Nothing can be changed over HTTP. Commands use a Unix socket."),
+        KeyMapping(
+            .noCounterpart,
+            """
+            restapi.certfile restapi.keyfile restapi.keyfile_password restapi.cafile restapi.ciphers
+            restapi.verify_client restapi.http_extra_headers restapi.https_extra_headers restapi.server_tokens
+            """, "http_port speaks plain HTTP, with fixed headers: change checks that use HTTPS."),
+        KeyMapping(.noCounterpart, "log", "The agent logs to the journal, or to standard error."),
+        KeyMapping(
+            .noCounterpart, "watchdog",
+            "No watchdog device is used. A guard process stops a primary whose lease ends."),
+        KeyMapping(
+            .attention, "citus", "Matriarch does not tell a Citus coordinator of a worker's failover."),
+        KeyMapping(.needless, "bootstrap.dcs", "The live settings were read in its place."),
+        KeyMapping(
+            .needless,
+            """
+            bootstrap.initdb bootstrap.users bootstrap.pg_hba bootstrap.post_init bootstrap.post_bootstrap
+            """, "This served only to create the database."),
+        KeyMapping(
+            .needless,
+            """
+            postgresql.pgpass postgresql.proxy_address postgresql.authentication.rewind postgresql.pg_rewind
+            postgresql.database
+            """, "The agents have roles and connections of their own."),
+        KeyMapping(
+            .noCounterpart, "postgresql.bin_name postgresql.config_base_name",
+            "Postgres' programs and postgresql.conf must have their usual names."),
+        KeyMapping(
+            .needless, dynamic.flatMap(\.keys).joined(separator: " ") + " " + mapped,
+            "Patroni ignores this outside the dynamic configuration, and so does the import."),
+    ]
+
+    private static let mapped =
+        "synchronous_mode synchronous_mode_strict synchronous_node_count "
+        + "maximum_lag_on_failover"
+
+    static let dynamic = [
+        KeyMapping(.timer, "ttl loop_wait retry_timeout", KeyMapping.failoverTime),
+        KeyMapping(
+            .timer, "primary_start_timeout master_start_timeout primary_stop_timeout master_stop_timeout",
+            "stop_timeout limits a stop. operate/guarantees.md says when a crash leads to a failover."),
+        KeyMapping(.timer, "member_slots_ttl", "A member's slot stays until the member is removed."),
+        KeyMapping(.needless, "failsafe_mode", "The agents need no DCS."),
+        KeyMapping(.needless, "check_timeline max_timelines_history", "The agents keep track of timelines."),
+        KeyMapping(.noCounterpart, "maximum_lag_on_syncnode", "Commits wait for the fastest standbys."),
+        KeyMapping(.command, "pause", "Matriarch begins unpaused. Its command is: matriarch pause"),
+        KeyMapping(
+            .noCounterpart, "slots ignore_slots",
+            "No slot is created from a list. Logical slots survive a failover by themselves "
+                + "(operate/logical-replication.md); a physical slot of yours does not."),
+        KeyMapping(
+            .attention, "standby_cluster",
+            "Matriarch cannot follow a primary outside its cluster: promote this one before you move it."),
+    ]
+
+    /// Keys that both configurations may have.
+    static let common = [
+        KeyMapping(
+            .adopted, "postgresql.pg_hba postgresql.pg_ident",
+            "The files that Patroni wrote become the cluster's rules. Later: matriarch access set FILE"),
+        KeyMapping(.adopted, "postgresql.custom_conf", "Included files are read too."),
+        KeyMapping(
+            .needless,
+            """
+            postgresql.use_pg_rewind postgresql.use_slots postgresql.remove_data_directory_on_rewind_failure
+            postgresql.remove_data_directory_on_diverged_timelines
+            """, "Standbys always have slots. A diverged one is rewound, or else cloned again."),
+        KeyMapping(
+            .needless, "postgresql.use_unix_socket postgresql.use_unix_socket_repl",
+            "The agents have roles and connections of their own."),
+        KeyMapping(.timer, "postgresql.pg_ctl_timeout", "stop_timeout limits a stop."),
+        KeyMapping(.noCounterpart, "postgresql.callbacks postgresql.before_stop", KeyMapping.hook),
+        KeyMapping(
+            .attention, "postgresql.pre_promote",
+            "hook_command is called with before-promote, but it cannot forbid the promotion."),
+        KeyMapping(.noCounterpart, "postgresql.recovery_conf.restore_command", KeyMapping.fromArchive),
+        KeyMapping(
+            .noCounterpart, "postgresql.recovery_conf",
+            "Put recovery_min_apply_delay and the like into that standby's postgresql.conf."),
+        KeyMapping(.noCounterpart, "postgresql.basebackup", cloning),
+    ]
+
+    static let cloning = "A new standby is always cloned from a member, by pg_basebackup with fixed options."
+}

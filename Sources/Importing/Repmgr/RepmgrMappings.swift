@@ -1,0 +1,70 @@
+/// The keys of repmgr that turn into no setting of ours.
+enum RepmgrMappings {
+    static let all = [
+        KeyMapping(.needless, "node_id node cluster upstream_node", "Members go by their names."),
+        KeyMapping(.adopted, "config_directory", "The settings move into the data directory."),
+        KeyMapping(
+            .timer,
+            """
+            reconnect_attempts reconnect_interval monitor_interval_secs async_query_timeout
+            primary_notification_timeout election_rerun_interval degraded_monitoring_timeout promote_delay
+            failover_delay master_response_timeout retry_promote_interval_secs
+            """, KeyMapping.failoverTime),
+        KeyMapping(
+            .timer,
+            """
+            promote_check_timeout promote_check_interval primary_follow_timeout standby_follow_timeout
+            shutdown_check_timeout standby_reconnect_timeout wal_receive_check_timeout node_rejoin_timeout
+            repmgrd_standby_startup_timeout sibling_nodes_disconnect_timeout witness_sync_interval
+            """, "drain_timeout and stop_timeout limit a switchover."),
+        KeyMapping(
+            .attention, "promote_command follow_command",
+            "The agent promotes and follows by itself. If these did more than call repmgr, move that into "
+                + "hook_command (operate/hooks.md)."),
+        KeyMapping(
+            .attention, "failover_validation_command",
+            "hook_command is called with before-promote, but it cannot forbid the promotion."),
+        KeyMapping(.noCounterpart, "event_notification_command event_notifications", KeyMapping.hook),
+        KeyMapping(
+            .needless,
+            """
+            service_start_command service_stop_command service_restart_command service_reload_command
+            service_promote_command pg_ctl_options repmgrd_service_start_command repmgrd_service_stop_command
+            repmgrd_pid_file repmgr_bindir repmgrd_exit_on_inactive_node standby_follow_restart
+            """, "The agent starts and stops Postgres itself: disable Postgres' own service."),
+        KeyMapping(
+            .needless,
+            """
+            primary_visibility_consensus standby_disconnect_on_failover always_promote connection_check_type
+            connection_check_query reconnect_loop_sync child_nodes_check_interval
+            child_nodes_disconnect_min_count child_nodes_connected_min_count child_nodes_disconnect_timeout
+            child_nodes_connected_include_witness child_nodes_disconnect_command
+            """, "A majority elects the primary, and a primary without a majority stops itself."),
+        KeyMapping(
+            .needless, "use_replication_slots replication_type", "Standbys always have physical slots."),
+        KeyMapping(
+            .needless, "ssh_options rsync_options passfile use_primary_conninfo_password",
+            "The agents have roles and connections of their own, and use no SSH."),
+        KeyMapping(
+            .noCounterpart,
+            """
+            pg_basebackup_options barman_host barman_server barman_config pg_backupapi_host
+            pg_backupapi_node_name pg_backupapi_remote_ssh_command pg_backupapi_backup_id
+            """, "A new standby is always cloned from a member, by pg_basebackup with fixed options."),
+        KeyMapping(.attention, "tablespace_mapping", "A clone puts each tablespace at its source's path."),
+        KeyMapping(.noCounterpart, "restore_command archive_cleanup_command", KeyMapping.fromArchive),
+        KeyMapping(
+            .adopted, "recovery_min_apply_delay",
+            "It stays in this standby's own settings. A delayed standby is never promoted."),
+        KeyMapping(
+            .noCounterpart,
+            "log_level log_facility log_file log_status_interval loglevel logfacility logfile",
+            "The agent logs to the journal, or to standard error."),
+        KeyMapping(
+            .noCounterpart,
+            """
+            monitoring_history archive_ready_warning archive_ready_critical replication_lag_warning
+            replication_lag_critical
+            """, "Use the metrics and their alert rules (operate/monitoring.md)."),
+    ]
+}

@@ -1,0 +1,48 @@
+internal import Platform
+internal import Supervision
+
+/// One round of slot maintenance: physical slots, the WAL that they keep, slot settings and copies of logical
+/// slots.
+struct MaintainSlots {
+    let care: SlotCare
+
+    /// Advances slots that nobody streams from, and recreates those that lost their WAL.
+    ///
+    /// - Parameter found: the slots that exist afterwards, also when the round failed in part.
+    func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
+        let session = try Roles(context: context).openMendingSession(context.verified.credentials)
+        try PhysicalSlots(context: context).maintainPhysical(session, care.physical)
+        let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
+        var failure: (any Error)?
+        if let hold = care.archiveHold {
+            maintain(hold, ArchiveSlot(context: context, session: session), isStandby, &hasLostHold)
+        }
+        do {
+            SlotSettings(context: context).maintainSlotSettings(
+                session, standbys: isStandby ? nil : care.standbys)
+            if isStandby {
+                // Another primary may set a newer password, which a promotion must not take back.
+                context.verified.forgetCredentials()
+                try SlotCopies(context: context).maintainSlotCopies(session, care)
+            } else if let credentials = context.verified.credentials {
+                // A password that was changed by hand would keep new connections out.
+                try Roles(context: context).bringOwnRoles(session, credentials)
+            }
+            try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
+        } catch { failure = error }
+        do { try ForkSegments(wal: context.wal).supply(by: session, until: context.deadline) } catch {
+            failure = failure ?? error
+        }
+        found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
+        if let failure { throw failure }
+    }
+
+    /// The other slots are tended also when none is free for the hold.
+    private func maintain(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
+        var warning: String?
+        do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {
+            warning = "WAL that is not archived yet can't be kept on this member: \(error)"
+        }
+        if slot.context.verified.isNews(ArchiveSlot.name, warning), let warning { slot.context.note(warning) }
+    }
+}

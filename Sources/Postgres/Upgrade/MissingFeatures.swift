@@ -1,0 +1,73 @@
+internal import Platform
+internal import Supervision
+
+/// What the data and this member's settings use, and the new version does not have here.
+struct MissingFeatures {
+    let source: UpgradeSource
+    /// An empty cluster of the new version, which runs.
+    let new: ScratchCluster
+    /// A session in that cluster.
+    let session: Session
+
+    private var name: String { "PostgreSQL \(session.version.major)" }
+    private var deadline: Int64 { Deadline.after(UpgradeSource.queryTimeout) }
+
+    func onThisMember() throws -> [Finding] { try extensions() + settings() + libraries() }
+
+    private func extensions() throws -> [Finding] {
+        let available = try session.query("select name from pg_available_extensions", until: deadline)
+        let missing = source.extensions.filter { !available.cells.contains([$0.key]) }
+        return missing.sorted { $0.key < $1.key }.map { lacking, databases in
+            Finding(
+                .alarm, "extensions",
+                "\(name) lacks the extension \(lacking), which is used in "
+                    + databases.joined(separator: ", "),
+                remedy: "install it for \(name) on this member, or drop it")
+        }
+    }
+
+    private func settings() throws -> [Finding] {
+        try source.settings.filter { try value(of: $0.name) == nil }.map { setting, place in
+            Finding(
+                .alarm, "settings", "\(name) has no setting \(setting), which \(place) sets",
+                remedy: "remove it there; `matriarch config reset \(setting)` if the cluster sets it")
+        }
+    }
+
+    /// The new version starts without these libraries, and then refuses sessions or archives nothing.
+    private func libraries() throws -> [Finding] {
+        try source.libraries.compactMap { setting, list, place in
+            var parameters = new.parameters
+            let loader = setting == "archive_library" ? "session_preload_libraries" : setting
+            parameters["options"]? += SessionOptions.setting(loader, to: list)
+            do throws(PostgresError) {
+                _ = try Session.open(parameters, until: deadline)
+                return nil
+            } catch {
+                guard error.state != nil else { throw error }
+                return Finding(
+                    .alarm, "libraries",
+                    "\(name) can't load the \(setting) that \(place) sets: \(error.message)",
+                    remedy: "install the library for \(name) on this member, or remove it there")
+            }
+        }
+    }
+
+    /// From 18 on replication origins have a limit of their own, which can't be set before the upgrade.
+    func origins(after old: PostgresVersion) throws -> [Finding] {
+        let (setting, count) = ("max_active_replication_origins", source.subscriptions)
+        guard let limit = try value(of: setting).flatMap({ Int($0) }), count > limit else { return [] }
+        let text = "\(name) begins with \(setting) = \(limit), and there are \(count) subscriptions"
+        let raise = "raise it with `matriarch config set` after the upgrade, and restart"
+        guard old.has(.upgradeKeepsLogicalReplication) else {
+            return [Finding(.warning, "subscriptions", text, remedy: raise)]
+        }
+        let remedy = "pg_upgrade refuses that, so drop all but \(limit); \(raise); then create them again"
+        return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
+    }
+
+    /// Nil when the new version has no such setting.
+    private func value(of setting: String) throws -> String? {
+        try session.query("select current_setting($1, true)", [setting], until: deadline).value
+    }
+}

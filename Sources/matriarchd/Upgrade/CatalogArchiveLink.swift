@@ -1,0 +1,66 @@
+import Consensus
+import FoundationEssentials
+import Platform
+import Postgres
+
+/// Carries the files of a major upgrade from the primary to a standby, piece by piece, over the agents' link.
+///
+/// `@unchecked Sendable`: other threads only call `fetch`, which posts its work to the loop.
+final class CatalogArchiveLink: @unchecked Sendable {
+    private static let pieceTimeout = Duration.seconds(3)
+    /// A piece is asked for so often before its member counts as lost.
+    private static let attempts = 4
+    private static let pollInterval = Duration.milliseconds(1)
+
+    private struct Failure: Error, CustomStringConvertible {
+        let description: String
+    }
+
+    struct Answer: Codable, Sendable {
+        var bytes: Data?
+        var error: String?
+    }
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    private let peers: PeerQuestions
+    private let limit = BackgroundJob.Limit(64)
+
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.upgradeFile) { [unowned self] in read($0, $1) }
+    }
+
+    /// This call waits and must not run on the control thread.
+    @Sendable func fetch(from member: MemberID, _ piece: CatalogArchivePiece) throws -> [UInt8] {
+        for _ in 0..<Self.attempts {
+            guard let answer = ask(member, piece) else { continue }
+            if let bytes = answer.bytes { return Array(bytes) }
+            throw Failure(description: "\(member) does not send the upgrade's files: \(answer.error ?? "")")
+        }
+        throw Failure(description: "\(member) does not answer the request for the upgrade's files")
+    }
+
+    private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) -> Answer? {
+        // Empty when the member was silent; nil until that is known.
+        let mailbox = Published<[Answer]?>(nil)
+        loop.post { [self] in
+            peers.askAll([member], PeerRequests.upgradeFile, piece, within: Self.pieceTimeout) {
+                mailbox.value = $0.all.map(\.value)
+            }
+        }
+        // The loop does not answer once the agent exits.
+        let deadline = Deadline.after(Self.pieceTimeout * 2)
+        while mailbox.value == nil, !Deadline.isPast(deadline) { Deadline.pause(Self.pollInterval) }
+        return mailbox.value?.first
+    }
+
+    private func read(_ piece: CatalogArchivePiece, _ reply: @escaping (Answer) -> Void) {
+        let instance = node.configuration.postgresInstance
+        BackgroundJob("upgrade-files", on: loop).run(limit: limit) {
+            Answer(bytes: Data(try piece.read(of: instance)))
+        } then: {
+            reply($0.get { Answer(error: "\($0)") })
+        }
+    }
+}

@@ -1,0 +1,170 @@
+import FoundationEssentials
+import Glibc
+import Lab
+import Platform
+import Synchronization
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Cancels inside TLS", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    struct CancelTests {
+        /// The newest way to cancel that this version of Postgres and its libpq have.
+        private static let newest = CancellingClient(
+            manner: [17: "libpq", 18: "libpq 3.2"][ChosenPostgres.major] ?? "split=8")
+
+        private static var clients: [CancellingClient] {
+            let protocolVersion = ChosenPostgres.major >= 18 ? "3.2" : ""
+            let manners = [
+                "", "split=5", "tls1.2", "tls1.2 cipher=ECDHE-ECDSA-CHACHA20-POLY1305",
+                "tls1.2 cipher=ECDHE-ECDSA-AES256-SHA384",
+            ]
+            return (manners + (ChosenPostgres.major >= 17 ? ["direct", "libpq direct"] : [])).map {
+                CancellingClient(manner: "\($0) \(protocolVersion)")
+            } + [100, 512].map { CancellingClient(manner: protocolVersion, padding: $0) } + [newest]
+        }
+
+        @Test(
+            "A commit that is cancelled while no standby gets WAL is not acknowledged and then lost",
+            .tags(.story))
+        func cancelledCommitAndFailover() throws {
+            try Self.withCluster { cluster, primary in
+                _ = try primary.stopWalsenders()
+                let told = try Self.newest.cancel(
+                    "insert into t values (1)", waitingFor: "SyncRep", at: primary.entrance,
+                    through: primary.entrance)
+                try primary.losePower()
+                let others = cluster.others(than: primary)
+                try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
+                let rows = try Session(others[0].entrance, within: .seconds(30)).value(
+                    "select count(*) from t")
+                #expect(rows == "0")
+                #expect(told == "closed")
+            }
+        }
+
+        @Test("Every kind of cancel works through any two nodes, and spares the other sessions", .tags(.slow))
+        func everyKind() throws {
+            try Self.withCluster { cluster, primary in
+                let endpoints = cluster.entrances
+                let ways = Self.clients.enumerated().map {
+                    ($1, endpoints[$0 % 3], endpoints[($0 + $0 / 3 + 1) % 3])
+                }
+                func cancelSleeps() throws {
+                    for (client, endpoint, other) in ways {
+                        let told = try client.cancel(
+                            "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoint, through: other)
+                        #expect(told == "error 57014", "\(client)")
+                    }
+                }
+                try cancelSleeps()
+
+                let readers = try endpoints.map(Reader.init)
+                let walsenders = try primary.stopWalsenders()
+                try cancelSleeps()
+                let watch = try Session(primary.database, within: .seconds(10))
+                for (count, (client, endpoint, other)) in ways.enumerated() {
+                    let told = try client.cancel(
+                        "set client_min_messages = error; insert into t values (1)", waitingFor: "SyncRep",
+                        at: endpoint, through: other)
+                    #expect(told == "closed", "\(client)")
+                    #expect(try watch.value("select count(*) from t") == "\(count + 1)", "\(client)")
+                }
+                for reader in readers { #expect(reader.stop() == nil) }
+
+                // The commit begins while cancels are already on their way.
+                for endpoint in endpoints {
+                    let told = try CancellingClient(manner: "storm").cancel(
+                        "insert into t values (2)", waitingFor: "", at: endpoint, through: endpoints[0])
+                    #expect(["closed", "error 57014"].contains(told))
+                }
+                for process in walsenders { Processes.signal(SIGCONT, process) }
+            }
+        }
+
+        /// Three nodes with TLS, whose commits wait for a standby as long as it takes.
+        ///
+        /// - Parameter previous: the programs of the first node, if they are not the present ones.
+        fileprivate static func withCluster(
+            previous: String? = nil, _ body: (Cluster, _ primary: ClusterNode) throws -> Void
+        ) throws {
+            let cluster = try Arena.makeCluster(
+                lease: Arena.longLease,
+                settings: ["synchronous_mode": "quorum_strict", "replication_certificates": "offer"])
+            do {
+                if let previous { try cluster.nodes[0].install(Programs(directory: previous)) }
+                try cluster.start()
+                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                let primary = try cluster.primary()
+                try Session(primary.entrance, within: .seconds(30)).run("create table t (value int)")
+                try body(cluster, primary)
+            } catch {
+                Issue.record("logs: \(try cluster.keepLogs())")
+                throw error
+            }
+            try cluster.destroy()
+        }
+    }
+}
+
+extension RealPostgres.VersionTests {
+    private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
+
+    @Test(
+        "Beside a node of release 0.2 a cancel inside TLS works, or waits while commits are stalled",
+        .enabled(if: oldest != nil, "MATRIARCH_OLDEST is not set: `make versions` sets it"))
+    func cancels() throws {
+        typealias Cancels = RealPostgres.CancelTests
+        try Cancels.withCluster(previous: Self.oldest) { cluster, _ in
+            let (old, new) = (cluster.nodes[0], cluster.nodes[1])
+            for primary in [old, new] {
+                if try cluster.primary().name != primary.name {
+                    try new.order("switchover", "--to", primary.name)
+                }
+                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                let client = CancellingClient(manner: "")
+                let slept = try client.cancel(
+                    "select pg_sleep(100)", waitingFor: "PgSleep", at: old.entrance, through: new.entrance)
+                #expect(slept == "error 57014")
+                let walsenders = try primary.stopWalsenders()
+                let told = try client.cancel(
+                    "insert into t values (1)", waitingFor: "SyncRep", at: old.entrance, through: new.entrance
+                )
+                #expect(told == "not cancelled")
+                for process in walsenders { Processes.signal(SIGCONT, process) }
+                let session = try Session(primary.database, within: .seconds(10))
+                try session.run("insert into t values (2)", within: Arena.timeout)
+                let place = try session.value("select pg_current_wal_lsn()") ?? ""
+                let caughtUp = "select count(*) from pg_stat_replication where replay_lsn >= '\(place)'"
+                try cluster.until("both standbys stream again", within: Arena.timeout) {
+                    try session.value(caughtUp) == "2"
+                }
+                try cluster.until(cluster.isSettled, within: Arena.timeout)
+            }
+        }
+    }
+}
+
+/// A session that reads all the time.
+private final class Reader: Sendable {
+    private let state = Mutex<(isStopped: Bool, failure: String?)>((false, nil))
+
+    init(at endpoint: Endpoint) throws {
+        try Thread.start(name: "reader") { [self] in
+            do {
+                let session = try Session(endpoint, within: .seconds(30))
+                while !state.withLock({ $0.isStopped }) { try session.run("select pg_sleep(0.02)") }
+            } catch {
+                state.withLock { $0.failure = "\(error)" }
+            }
+        }.detach()
+    }
+
+    /// - Returns: why the session ended before, if it did.
+    func stop() -> String? {
+        state.withLock { state in
+            state.isStopped = true
+            return state.failure
+        }
+    }
+}

@@ -1,0 +1,217 @@
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Disks that fill", .tags(.slow), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    struct DiskLimitTests {
+        private static let refusal = "in a read-only transaction"
+        private static let reason = "show matriarch.read_only_reason"
+
+        private func refusal(at endpoint: Endpoint) -> String? {
+            do {
+                try Session(endpoint, within: .seconds(20)).run("insert into notes values ('a note')")
+                return nil
+            } catch { return "\(error)" }
+        }
+
+        /// Writes until they stay refused: at first the members make room by removing WAL.
+        private func fill(through endpoint: Endpoint, with script: String, in cluster: Cluster) throws {
+            for _ in 0..<20 {
+                let error = #expect(throws: LabError.self) {
+                    try PgBench.run(endpoint, ["-f", script, "-R", "150"], clients: 2, for: .seconds(300))
+                }
+                try #require(
+                    error?.description.contains(Self.refusal) == true, "\(String(describing: error))")
+                let calm = Moment.current + .seconds(15)
+                try cluster.until("writes come back, or stay away") {
+                    refusal(at: endpoint) == nil || .current > calm
+                }
+                if .current > calm { return }
+            }
+            Issue.record("writes came back each time")
+        }
+
+        @Test(
+            "pgbench fills all disks: writes stop, reads and a failover go on, and a drop brings writes back")
+        func allFillTogether() throws {
+            let cluster = try Arena.makeCluster()
+            try cluster.putDataOnSmallDisks()
+            try cluster.start()
+            try cluster.until(.counted(2), within: Arena.timeout)
+            let first = try cluster.primary()
+            let survivor = cluster.others(than: first)[0]
+            var application = survivor.entrance
+            (application.user, application.password) = ("shop", "shop")
+            try Session(first.entrance, within: .seconds(10)).run(
+                """
+                create role shop login password 'shop'; create table notes (text text);
+                create table orders (text text); alter table orders alter text set storage plain;
+                grant all on notes, orders to shop
+                """)
+            let cloned = cluster.nodes.map { $0.log().ranges(of: "event=clone ").count }
+            let begun = try Session(application, within: .seconds(10))
+            try begun.run("begin; insert into notes values ('never committed')")
+
+            let script = cluster.directory + "/fill.sql"
+            try cluster.machine.write(
+                "insert into orders select repeat('x', 7000) from generate_series(1, 10);", to: script)
+            try fill(through: application, with: script, in: cluster)
+            try cluster.until("the alarms name the table") {
+                first.log().contains("event=disk-read-only")
+                    && cluster.nodes.contains { $0.log().contains(#/public.orders in .*event=disk-filling/#) }
+            }
+            #expect(try survivor.order("status").output.contains("Read-only: a disk of"))
+            try cluster.until("the open transaction is ended") { (try? begun.run("select 1")) == nil }
+
+            try first.losePower()
+            try cluster.until(.primary(isNot: first.name), seenBy: [survivor], within: Arena.timeout)
+            #expect(refusal(at: application)?.contains(Self.refusal) == true)
+            let reader = try Session(application, within: .seconds(20))
+            #expect(try reader.value(Self.reason)?.contains("a disk is nearly full") == true)
+            // This sets hint bits, so it writes an image of each page to the WAL.
+            #expect(try reader.value("select count(*) > 0 from orders", within: Arena.timeout) == "t")
+            try first.returnPower()
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
+
+            let rescue = try Session(survivor.entrance, within: .seconds(20))
+            try rescue.run("vacuum notes")
+            try rescue.run("drop table orders")
+            try cluster.until("applications write again", within: Arena.timeout) {
+                refusal(at: application) == nil
+            }
+            #expect(try reader.value(Self.reason) == "")
+            try cluster.until("the operator's role is as it was") {
+                try rescue.value("select rolconfig is null from pg_roles where rolname = current_user") == "t"
+            }
+            for node in cluster.nodes {
+                let lines = node.log().split(separator: "\n")
+                let failures = lines.filter { $0.contains("PANIC") || $0.contains("No space left") }
+                #expect(failures == [], "on \(node.name); \(first.name) was the primary")
+            }
+            #expect(cluster.nodes.map { $0.log().ranges(of: "event=clone ").count } == cloned)
+            try cluster.destroy()
+        }
+
+        @Test("A standby that a load has filled comes back when the primary's table is truncated")
+        func standbyFills() throws {
+            let cluster = try Arena.makeCluster()
+            defer { _ = try? cluster.destroy() }
+            try cluster.putDataOnSmallDisks()
+            try cluster.start()
+            try cluster.until(.counted(2), within: Arena.timeout)
+            let primary = try cluster.primary()
+            let standby = cluster.others(than: primary)[0]
+            let session = try Session(primary.entrance, within: .seconds(10))
+            try session.run("create table bulk (text text); alter table bulk alter text set storage plain")
+            // Its disk is smaller for a while, so that it fills before the others.
+            let disk = standby.directory + "/disk"
+            try Tool.run(["mount", "-o", "remount,size=300m", disk])
+            try session.run(
+                "insert into bulk select repeat('x', 7000) from generate_series(1, 25000)",
+                within: Arena.timeout)
+            try cluster.until("\(standby.name) has stopped, and says what to do", within: Arena.timeout) {
+                try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
+            }
+            // The disk has the others' size again, and is full of this member's own WAL.
+            try Tool.run(["mount", "-o", "remount,size=700m", disk])
+            let filler = disk + "/data/pg_wal/00000001000000FF00000001"
+            #expect(try Tool.attempt(["dd", "if=/dev/zero", "of=\(filler)", "bs=1M"]).status != 0)
+            try session.run("truncate bulk; create table after as select 1 as one")
+            try cluster.until(cluster.isWhole, within: .seconds(180))
+            #expect(standby.log().contains("too full to replay WAL"))
+            #expect(try standby.value("select one from after") == "1")
+        }
+
+        @Test("After a load at full speed on equal disks, a truncate brings all members back")
+        func loadAtFullSpeed() throws {
+            let cluster = try Arena.makeCluster()
+            try cluster.putDataOnSmallDisks()
+            try Arena.trial(on: cluster, once: .counted(2)) { cluster, _ in
+                var application = try cluster.primary().entrance
+                try Session(application, within: .seconds(10)).run(
+                    """
+                    create role shop login password 'shop'; create table bulk (text text);
+                    alter table bulk alter text set storage plain; grant all on bulk to shop
+                    """)
+                (application.user, application.password) = ("shop", "shop")
+                let script = cluster.directory + "/fill.sql"
+                try cluster.machine.write(
+                    "insert into bulk select repeat('x', 7000) from generate_series(1, 3000);", to: script)
+                #expect(throws: LabError.self) {
+                    try PgBench.run(application, ["-f", script], clients: 4, for: .seconds(120))
+                }
+                try cluster.until("the operator has truncated the table", within: Arena.timeout) {
+                    (try? Session(cluster.nodes[0].entrance, within: .seconds(10)).run("truncate bulk"))
+                        != nil
+                }
+                try cluster.until(cluster.isWhole, within: .seconds(120))
+            }
+        }
+
+        @Test("No restore takes a disk to the limit")
+        func restoresStayBelow() throws {
+            let cluster = try Arena.makeCluster(nodes: 1, settings: ["disk_read_only_at": "50%"])
+            defer { _ = try? cluster.destroy() }
+            try cluster.putDataOnSmallDisks()
+            let (node, disk) = (cluster.nodes[0], cluster.nodes[0].directory + "/disk")
+            try Tool.run(["mount", "-o", "remount,size=1600m", disk])
+            try cluster.start()
+            try cluster.until(.writable, within: Arena.timeout)
+            try cluster.configureBackups(Cluster.noSchedule)
+            try node.order("backup", "create")
+            let used = try Files.space(at: disk).used
+            try Tool.run(["fallocate", "--length=\((770 << 20) - used)", disk + "/filler"])
+            let restore = ["restore", "--latest", "--directory", disk + "/copy", "--port", "5999"]
+            for words in [["backup", "verify"], restore, restore + ["--repository", cluster.repository]] {
+                let outcome = try node.command(words, within: .seconds(120))
+                #expect(
+                    outcome.status != 0 && outcome.error.contains("disk_read_only_at (50%)"), "\(outcome)")
+            }
+            #expect(!node.log().contains("event=disk-read-only") && !Files.exists(disk + "/copy"))
+        }
+
+        @Test("At the limit a slot keeps the WAL that it has, and loses it before the disk is full")
+        func slotGivesWay() throws {
+            let cluster = try Arena.makeCluster(nodes: 1, settings: ["disk_read_only_at": "50%"])
+            defer { _ = try? cluster.destroy() }
+            try cluster.putDataOnSmallDisks()
+            try cluster.start()
+            try cluster.until(.writable, within: Arena.timeout)
+            let node = cluster.nodes[0]
+            let session = try Session(node.database, within: .seconds(10))
+            func slotState(afterWriting segments: Int) throws -> String? {
+                for _ in 0..<segments {
+                    try session.run("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+                    try session.run("checkpoint", within: Arena.timeout)
+                }
+                return try session.value("select wal_status from pg_replication_slots")
+            }
+            try session.run("select pg_create_physical_replication_slot('forgotten', true)")
+            #expect(try slotState(afterWriting: 21) == "extended")
+            try cluster.until("writes are refused") { node.log().contains("event=disk-read-only") }
+            try cluster.until("the metrics say so") {
+                let metrics = try node.get("/metrics").body
+                return metrics.contains(#/matriarch_disk_read_only\{.*\} 1/#)
+                    && metrics.contains(#/matriarch_disk_used_ratio\{.*\} 0\.[56]/#)
+            }
+            #expect(try slotState(afterWriting: 2) == "extended")
+            #expect(try slotState(afterWriting: 25) == "lost")
+            try cluster.until("writes are let in again") { node.log().contains("event=disk-writable") }
+            #expect(!node.log().contains("No space left"))
+        }
+    }
+}
+
+extension Cluster {
+    /// Each node gets 700 MB of its own, at `disk` in its directory.
+    func putDataOnSmallDisks() throws {
+        for node in nodes {
+            let place = node.directory + "/disk"
+            try machine.makeDirectory(place)
+            try node.configure(["data_directory": place + "/data"])
+            _ = try SmallDisk(at: place, kilobytes: 700 << 10)
+        }
+    }
+}

@@ -1,0 +1,74 @@
+import Glibc
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Going on by a person's word", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    struct OverrideTests {
+        @Test("Two of three machines are gone for good: the third goes on when told, and takes one back")
+        func majorityGone() throws {
+            let cluster = try Arena.makeCluster()
+            do {
+                try cluster.start()
+                try cluster.until(cluster.isWhole, within: Arena.timeout)
+                try loseTheMajority(cluster)
+            } catch {
+                Issue.record("logs: \(try cluster.keepLogs())")
+                try cluster.destroy()
+                throw error
+            }
+            try cluster.destroy()
+        }
+
+        private func loseTheMajority(_ cluster: Cluster) throws {
+            let primary = try cluster.primary()
+            let writer = Writer(through: cluster.entrances)
+            try Writer.prepare(primary.entrance)
+            try writer.start()
+            defer { writer.stop() }
+            try cluster.until("the writers write") { writer.count > 50 }
+            let left = try #require(cluster.others(than: primary).first)
+            let gone = cluster.others(than: left)
+            // A commit waits for one copy, which need not be the survivor's: what is there by now is safe.
+            let safe = Moment.current
+            let end = try Session(primary.database, within: .seconds(30))
+                .value("select pg_current_wal_insert_lsn()")
+            let survivor = try Session(left.database, within: .seconds(30))
+            try cluster.until("\(left.name) has the log up to here") {
+                try survivor.value("select pg_last_wal_receive_lsn() >= '\(end ?? "")'") == "t"
+            }
+            for node in gone { try node.losePower() }
+            let names = gone.map(\.name).sorted()
+
+            try cluster.until("the survivor names the way out", within: Arena.timeout) {
+                try left.command("status").output.contains("matriarch quorum force")
+            }
+            let refused = try left.command("failover", "--force", "--no-wait")
+            #expect(refused.status == 75, "\(refused.error)")
+            let asked = try left.command("quorum", "force")
+            #expect(asked.status == 1 && asked.error.contains("--yes"), "\(asked.error)")
+            let plan = try left.command("quorum", "force", "--dry-run")
+            #expect(plan.status == 0 && plan.output.contains("Nothing was changed"), "\(plan.error)")
+            for name in names { #expect(plan.output.contains("\(name) is not reachable"), "\(plan.output)") }
+            let wrong = try left.command("quorum", "force", "--yes", "--without", names[0])
+            #expect(wrong.status == 75, "\(wrong.output)\(wrong.error)")
+
+            let before = writer.count
+            let done = try left.command("quorum", "force", "--yes", "--without", names.joined(separator: ","))
+            #expect(done.status == 0, "\(done.output)\(done.error)")
+            try cluster.until("writes go on", within: Arena.timeout) { writer.count > before + 20 }
+            let twice = try left.command("quorum", "force", "--yes")
+            #expect(twice.status == 1 && twice.error.contains("leads"), "\(twice.error)")
+            let status = try left.command("status", "--json").output
+            #expect(status.contains(#""by":"postgres on \#(left.name)""#), "\(status)")
+
+            // One was not lost after all.
+            try primary.returnPower()
+            try cluster.until(.replica(primary.name), seenBy: [left], within: Arena.timeout)
+            let lost = try writer.lost(readingFrom: left.entrance).filter { $0.at < safe }
+            #expect(lost.isEmpty, "\(lost.count) writes that the survivor had are lost")
+        }
+    }
+}

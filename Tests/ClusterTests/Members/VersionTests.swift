@@ -1,0 +1,185 @@
+import FoundationEssentials
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    /// This code together with the last release, whose programs are in `MATRIARCH_PREVIOUS`.
+    @Suite("Two versions", .tags(.versions), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    struct VersionTests {
+        private static let previous = ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]
+        /// Release 0.2, which knows neither TLS nor rotations.
+        private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
+        private static let hint: Comment =
+            "the programs of earlier releases are not named: `make versions` builds them and runs this"
+        private static let settings = ["lease_duration": "\(Int(Arena.lease.seconds))s"]
+
+        @Test(
+            "Node by node to the new version and back, with switchovers and failovers; nothing is lost",
+            .enabled(if: previous != nil, hint))
+        func rolling() throws {
+            let old = try Build(in: try #require(Self.previous))
+            let new = try Build(in: BuiltPrograms.directory)
+            try #require(old.version != new.version, "both sets of programs are \(new.version)")
+            let cluster = try Cluster(Cluster.Options(settings: Self.settings), programs: old.programs)
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
+                let upgrade = Upgrade(cluster: cluster, trial: trial)
+                for node in cluster.nodes { try upgrade.untilAllSee(node, run: old) }
+                try upgrade.roll(from: old, to: new)
+                try upgrade.roll(from: new, to: old)
+            }
+        }
+
+        @Test(
+            "Founders of 0.2 and of this version begin a cluster as 0.2 does, and it refuses what is new",
+            .enabled(if: oldest != nil, hint))
+        func founders() throws {
+            let old = Programs(directory: try #require(Self.oldest))
+            let new = Programs(directory: BuiltPrograms.directory)
+            let cluster = try Cluster(Cluster.Options(settings: Self.settings), programs: new)
+            try cluster.nodes[2].install(old)
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
+                #expect(
+                    try cluster.nodes[0].command("status", "--json").output.contains(#/"security" ?: ?null/#))
+                let refusal = try cluster.nodes[0].command("password", "rotate", "replication")
+                #expect(refusal.status == 1 && refusal.error.contains(cluster.nodes[2].name), "\(refusal)")
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test(
+            "The leadership moves to a region of release 0.2, and back",
+            .enabled(if: oldest != nil, hint))
+        func region() throws {
+            let old = Programs(directory: try #require(Self.oldest))
+            var options = Cluster.Options(nodes: 6, settings: Self.settings)
+            options.regions = ["scl", "scl", "scl", "ams", "ams", "ams"]
+            let cluster = try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
+            for node in cluster.nodes[3...] { try node.install(old) }
+            try Arena.trial(on: cluster, once: cluster.isWhole) { cluster, trial in
+                for region in ["ams", "scl"] {
+                    try cluster.nodes[4].order("region", "move", region, within: .seconds(150))
+                    try trial.writesGoOn()
+                    try cluster.until(cluster.isWhole, within: Arena.timeout)
+                    #expect(try cluster.until(.writable).primaryRegion == region)
+                }
+                let status = try cluster.nodes[0].command("status", "--json").output
+                #expect(status.contains(#/"tls" ?: ?"offered"/#), "\(status)")
+                try trial.expectNothingLost()
+            }
+        }
+    }
+}
+
+/// The programs of one version.
+private struct Build {
+    let programs: Programs
+    /// As `agent_version` shows it.
+    let version: String
+
+    init(in directory: String) throws {
+        programs = Programs(directory: directory)
+        let words = try Tool.run([programs["matriarchd"], "--version"]).split(whereSeparator: \.isWhitespace)
+        version = String(try #require(words.last))
+    }
+}
+
+/// The steps of a change of version on a cluster of three under load.
+private struct Upgrade {
+    let cluster: Cluster
+    let trial: Trial
+
+    /// A member that is alone with its version can only be succeeded by the other version. So each direction
+    /// has a switchover and a failover from either version to the other.
+    func roll(from before: Build, to after: Build) throws {
+        let (first, second, last) = (cluster.nodes[0], cluster.nodes[1], cluster.nodes[2])
+        try lead(last)
+        try install(after, on: first)
+        try lead(first)
+        try lose(first)
+
+        try install(after, on: second)
+        try untilAllSee(last, run: before)
+        try lead(second)
+        try lead(last)
+        try lose(last)
+
+        // The last agent is replaced while its Postgres is the primary.
+        try lead(last)
+        try install(after, on: last)
+        // Guard and proxy outlive an agent. After a restart of its node, nothing of the other version runs.
+        for node in [last, second] { try restart(node) }
+        for node in cluster.nodes { try untilAllSee(node, run: after) }
+    }
+
+    /// As a package does: the agent is replaced; guard, proxy and Postgres go on.
+    private func install(_ build: Build, on node: ClusterNode) throws {
+        try node.install(build.programs)
+        try node.kill(.agent)
+        try node.start()
+        try untilAllSee(node, run: build)
+        try untilMended()
+    }
+
+    private func restart(_ node: ClusterNode) throws {
+        #expect(try node.stop(within: Arena.timeout) == .status(0))
+        try node.start()
+        try untilMended()
+    }
+
+    private func lead(_ node: ClusterNode) throws {
+        if try cluster.primary(within: Arena.timeout).name == node.name { return }
+        try node.order("switchover", "--to", node.name)
+        try cluster.until(.primary(is: node.name), within: Arena.timeout)
+        try untilMended()
+    }
+
+    private func lose(_ primary: ClusterNode) throws {
+        try primary.losePower()
+        try cluster.until(
+            .primary(isNot: primary.name), seenBy: cluster.others(than: primary), within: Arena.timeout)
+        try trial.writesGoOn()
+        try primary.returnPower()
+        try untilMended()
+    }
+
+    /// Each node is asked until it answers: before that, the others may tell of the agent that it had before.
+    private func untilMended() throws {
+        for node in cluster.nodes {
+            try cluster.until(cluster.bearsALoss, seenBy: [node], within: Arena.timeout)
+        }
+        try cluster.until(cluster.isSettled, within: Arena.timeout)
+        try trial.writesGoOn()
+        try trial.expectNothingLost()
+    }
+
+    func untilAllSee(_ node: ClusterNode, run build: Build) throws {
+        for observer in cluster.nodes {
+            try cluster.until(cluster.isWhole, seenBy: [observer], within: Arena.timeout)
+            try cluster.until(
+                "\(observer.name) sees \(node.name) run \(build.version)", within: Arena.timeout
+            ) {
+                let body = Data(try observer.get("/status").body.utf8)
+                let members = try JSONDecoder().decode(Versions.self, from: body).members
+                return members.contains { $0.name == node.name && $0.version == build.version }
+            }
+        }
+    }
+}
+
+/// What `GET /status` says of the agents' versions.
+private struct Versions: Decodable {
+    struct Member: Decodable {
+        let name: String
+        let version: String?
+
+        enum CodingKeys: String, CodingKey {
+            case name
+            case version = "agent_version"
+        }
+    }
+
+    let members: [Member]
+}
