@@ -67,7 +67,7 @@ extension BadInput {
                 words: ["/nowhere/secret"]),
         ]
 
-        @Test("Each is refused with 78 and words that mend it", arguments: cases)
+        @Test("Each is refused with 78 and a message that tells the fix", arguments: cases)
         func refused(_ bad: Case) throws {
             let lone = try LoneNode()
             try lone.node.configure(bad.changes)

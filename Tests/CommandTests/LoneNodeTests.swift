@@ -212,7 +212,7 @@ extension BadInput {
             try lone.cluster.destroy()
         }
 
-        @Test("A founder that finds nobody: doctor says of each peer why, and what to do")
+        @Test("A bootstrapping node that finds nobody: doctor says of each peer why, and what to do")
         func nobodyThere() throws {
             let lone = try LoneNode()
             try lone.node.configure(["peers": "127.0.0.9, nowhere.invalid", "bootstrap_expect": "3"])

@@ -26,7 +26,7 @@ struct LoneNode {
         return (exit, String(node.log().dropFirst(before)))
     }
 
-    /// Founds the cluster and stops the node again, so that there is something to spoil.
+    /// Bootstraps the cluster and stops the node again, so that there is something to spoil.
     func foundAndStop() throws {
         try node.start()
         try cluster.until(cluster.isWhole, within: LoneNode.timeout)

@@ -147,7 +147,7 @@ extension Stage {
         }
     }
 
-    /// An operator gives up who is not there.
+    /// An operator gives up the members that are missing.
     private func force(_ command: ScriptCommand) throws {
         try each(command) { id in
             guard var document = cluster[id].raft?.hard.accepted?.document else { return }

@@ -227,7 +227,7 @@ final class TestAgent: ControlServerDelegate, @unchecked Sendable {
 
     deinit {
         loop.stop()
-        // What was posted last may be who lets go of it.
+        // The closure that was posted last may hold the last reference.
         if loop.isCurrent { thread?.detach() } else { thread?.join() }
         server?.stop()
     }

@@ -7,7 +7,7 @@ import Testing
 
 @testable import matriarchd
 
-/// Where a cluster is founded, and whom the agent tells that the leadership is elsewhere.
+/// Where a cluster is bootstrapped, and whom the agent tells that the leadership is elsewhere.
 @Suite struct PrimaryRegionTests {
     /// Of a node in `ams`.
     private func configuration(_ variables: [String: String] = [:]) throws -> Configuration {

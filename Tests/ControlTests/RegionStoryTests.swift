@@ -4,7 +4,7 @@ import Testing
 
 @testable import matriarch
 
-/// The leadership goes from pg1 in iad to pg2 in ams, where copies in iad go on counting.
+/// The leadership goes from pg1 in iad to pg2 in ams, where standbys in iad go on counting.
 @Suite struct RegionStoryTests {
     private let requested = Version(term: 3, index: 6)
 

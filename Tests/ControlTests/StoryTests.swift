@@ -93,7 +93,7 @@ import Testing
         #expect(story.see(status(7)).isEmpty && story.wasAbandoned(status(7)))
     }
 
-    /// A copy that is made anew takes longer than anybody waits for a failover.
+    /// A new clone takes longer than anybody waits for a failover.
     @Test func whoWasIllBeforeIsNotWaitedFor() {
         func status(_ term: UInt64, _ primary: String) -> StatusReport {
             var report = StatusReport(cluster: "main", node: "pg1")

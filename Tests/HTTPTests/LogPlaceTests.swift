@@ -6,7 +6,7 @@ import Testing
 
 @testable import HTTP
 
-/// Requests that wait for a place in the log, without a Postgres: the test says when it is reached.
+/// Requests that wait for an LSN, without a Postgres: the test says when it is reached.
 @Suite struct LogPlaceTests {
     private final class Log: Sendable {
         struct Asked: Sendable {

@@ -13,7 +13,7 @@ enum NodeState: String, CaseIterable {
     case stuckPrimary
     /// Elected, and still a standby.
     case promoted
-    /// Its copy does not count.
+    /// A standby that does not count for commits.
     case replica
     /// Every commit waits for it.
     case syncStandby
@@ -23,7 +23,7 @@ enum NodeState: String, CaseIterable {
     /// Tagged `noloadbalance`.
     case outOfBalance
     case starting, stopped, witness
-    /// A former primary whose Postgres may not start, and a copy whose Postgres does not.
+    /// A former primary whose Postgres may not start, and a clone whose Postgres does not.
     case fenced, joining
     /// The agent has not reported yet.
     case unknown

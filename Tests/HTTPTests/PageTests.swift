@@ -35,7 +35,7 @@ struct PageTests {
         #expect(try !Self.page(report).contains("id=\"lease\""))
     }
 
-    /// The third member has the log from the second, its region's relay.
+    /// The third member streams WAL from the second, its region's cascading standby.
     private static var relayed: HTTPReport {
         var report = HTTPReport.healthy(.primary)
         for (name, upstream) in [("pg2", "pg1"), ("pg3", "pg2")] {
@@ -49,7 +49,7 @@ struct PageTests {
         return report
     }
 
-    @Test("Who has the log from a relay follows that, and not the primary")
+    @Test("A member fed by a cascading standby follows that, and not the primary")
     func relay() throws {
         let page = try Self.page(Self.relayed)
         for upstream in ["pg1", "pg2"] {
@@ -58,7 +58,7 @@ struct PageTests {
         }
     }
 
-    @Test("A thread begins at who is followed, also without a primary", .requiresTools("chromium"))
+    @Test("A thread begins at the upstream, also without a primary", .requiresTools("chromium"))
     func threads() throws {
         var report = Self.relayed
         report.status.primary = nil

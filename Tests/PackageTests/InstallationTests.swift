@@ -26,7 +26,7 @@ struct InstallationTests {
         }
     }
 
-    @Test("Who types the page on installing on three bare machines gets a cluster", .tags(.installation))
+    @Test("Following the page on installing on three bare machines gives a cluster", .tags(.installation))
     func install() throws {
         let cluster = try cluster()
         let package = try cluster.package()
@@ -148,7 +148,7 @@ struct InstallationTests {
         #expect(try Lives(machine).proxy == old.proxy)
     }
 
-    @Test("Who types the pages on configuring, switching over and trouble gets what they say")
+    @Test("Following the pages on configuring, switching over and trouble gives what they say")
     func everyday() throws {
         let cluster = try cluster()
         let machine = cluster.machines[0]
@@ -171,7 +171,7 @@ struct InstallationTests {
         try cluster.waitUntilWhole()
     }
 
-    @Test("Who types the page on users and databases has them, and in the end has them no more")
+    @Test("Following the page on users and databases creates them, and in the end drops them")
     func accounts() throws {
         let machine = try cluster().standby()
         for block in try Manual.blocks("databases", "An application") { try machine.type(block) }
@@ -183,7 +183,7 @@ struct InstallationTests {
     }
 
     @Test(
-        "Who types the page on security has rules, verified TLS and new secrets, inside the units' sandbox",
+        "Following the page on security gives rules, verified TLS and new secrets, inside the units' sandbox",
         .tags(.installation))
     func security() throws {
         let cluster = try cluster()
@@ -214,7 +214,7 @@ struct InstallationTests {
         try cluster.waitUntilWhole()
     }
 
-    @Test("Who types the page on backups gets back a table that was dropped")
+    @Test("Following the page on backups brings back a table that was dropped")
     func backup() throws {
         let cluster = try cluster()
         let (primary, standby) = (try cluster.primary(), try cluster.standby())
@@ -232,7 +232,7 @@ struct InstallationTests {
         #expect(try ask(primary, "select number from treasure") == "42\n")
     }
 
-    @Test("Who goes on typing there gets back everything, in a new cluster of the same machines")
+    @Test("Following that page further brings back everything, in a new cluster of the same machines")
     func restoration() throws {
         let cluster = try cluster()
         let machine = try cluster.standby()
@@ -348,7 +348,7 @@ struct InstallationTests {
         try cluster.waitUntilWhole()
     }
 
-    @Test("Who types the page on a major upgrade gets the new version, inside the units' sandbox")
+    @Test("Following the page on a major upgrade gives the new version, inside the units' sandbox")
     func majorUpgrade() throws {
         let cluster = try cluster()
         let programs = Files.directory(of: try PostgresInstallation.installed(18).bin)

@@ -42,7 +42,7 @@ enum Manual {
 }
 
 @Suite(.tags(.pure)) struct ManualTests {
-    /// Who copies a line from the manual must be able to trust it.
+    /// A reader who copies a line from the manual must be able to trust it.
     @Test func everyBlockOnOperatingIsTypedByATestOrSaysWhyNot() throws {
         for page in try ManualPage.all() where page.path.hasPrefix("docs/operate/") {
             let name = String(page.path.dropFirst("docs/operate/".count).dropLast(".md".count))

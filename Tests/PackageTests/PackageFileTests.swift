@@ -29,7 +29,7 @@ struct PackageFileTests {
         #expect(verdict.status == 0, "\(verdict.error)")
     }
 
-    @Test("Its nemesis finds the installed programs, and strikes", .requiresRoot, .requiresPostgres)
+    @Test("Its nemesis finds the installed programs and injects faults", .requiresRoot, .requiresPostgres)
     func nemesis() throws {
         let room = try TemporaryDirectory("nemesis")
         try Tool.run(["dpkg-deb", "-x", try ThreeMachines.package(into: room.path), room.file("root")])

@@ -41,7 +41,7 @@ struct FilesTests {
         #expect(try Files.readText(path) == "second")
         #expect(before.st_ino == after.st_ino && after.st_mode & 0o777 == 0o600)
         #expect(try Files.list(directory.path) == ["promise"])
-        // Covers the beginning only: who writes texts of several lengths fills them up.
+        // Covers the beginning only: a caller that writes texts of several lengths must pad them.
         try Files.overwrite(path, Array("3".utf8), mode: 0o600)
         #expect(try Files.readText(path) == "3econd")
     }

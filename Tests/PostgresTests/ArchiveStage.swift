@@ -7,7 +7,7 @@ import Testing
 
 @testable import Postgres
 
-/// A primary with an archive that can be closed, as a network drive that is away.
+/// A primary with an archive that can be closed, as a network drive that is unreachable.
 struct ArchiveStage {
     enum Kind {
         /// The command begins with `test ! -f`.

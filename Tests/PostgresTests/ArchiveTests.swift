@@ -8,7 +8,7 @@ import Testing
 @testable import Postgres
 
 @Suite(.tags(.slowOnPostgres), .serialized) struct ArchiveTests {
-    /// Two primaries die while the archive is away. Timeline 2 was used by a dead branch, and 3 and 5 never.
+    /// Two primaries die while the archive is down. Timeline 2 was used by a dead branch, and 3 and 5 never.
     private static func twoFailovers(_ kind: ArchiveStage.Kind) throws {
         let stage = try ArchiveStage(kind)
         let (a, b, c) = (stage.first, try stage.standby("b"), try stage.standby("c"))

@@ -127,7 +127,7 @@ import Testing
         // A checkpoint past the branch: not our history.
         let ahead = try control("in archive recovery", timeline: 1, checkpoint: "0/5000200")
         #expect(try left(ahead, limit: 5) == [])
-        // One that was writing replays its own log first, to show what it wrote past the branch.
+        // One that was writing replays its own WAL first, to show what it wrote past the branch.
         let primary = try control("in production", timeline: 1, checkpoint: "0/4000000")
         #expect(try left(primary, limit: 5) == [])
     }
@@ -146,7 +146,7 @@ import Testing
         #expect(try wal.historyTimelines() == [2, 3, 4])
         #expect(wal.history(2)?.branches.isEmpty == true)
         #expect(wal.history(4)?.start == LSN(0x500_0148))
-        // Without the cluster's word nothing is known to be wrong with it.
+        // Without a limit from the cluster nothing is known to be wrong with it.
         #expect(try wal.sanitize(for: standby, limit: nil) == [])
     }
 

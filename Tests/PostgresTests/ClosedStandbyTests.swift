@@ -8,7 +8,7 @@ import Testing
 @testable import Postgres
 
 @Suite(.serialized) struct ClosedStandbyTests {
-    /// `b` becomes a copy of `a` and is started anew in the middle of a batch with many savepoints.
+    /// `b` becomes a standby of `a` and is started anew in the middle of a batch with many savepoints.
     private static func close(_ b: Instance, of a: Instance, withPiece: Bool = false) throws -> (
         batch: Session, end: LSN
     ) {
@@ -57,7 +57,7 @@ import Testing
         }
     }
 
-    /// Empty, as Postgres makes them for the log to come: so many that some program meets one of them first.
+    /// Empty, as Postgres makes them for the WAL to come: so many that some program meets one of them first.
     private static func makeFilesInAdvance(_ postgres: PostgresInstance) throws {
         let size: UInt64 = 16 << 20
         for number in 0x20..<UInt64(0x40) {

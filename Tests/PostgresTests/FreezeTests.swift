@@ -154,7 +154,7 @@ import Testing
                 let end = try a.position
                 try b.kill()
                 try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 1)))
-                // The first answer is the true one: what was replayed so far is not where the log ends.
+                // The first answer is the true one: what was replayed so far is not where the WAL ends.
                 let statusQuery = StatusQuery(b.postgres)
                 var pendingAnswers = 0
                 let settled = try waitFor("the backlog is replayed") { () -> Position? in

@@ -233,7 +233,7 @@ final class Instance {
         try perform(.configure(configuration(asPrimary: true)))
     }
 
-    /// A copy of `source` that streams from it under a valid member's name.
+    /// A standby of `source` that streams from it under a valid member's name.
     func join(_ source: Instance, timeline: Timeline = 1) throws {
         source.slots.append(member.slotName)
         try source.perform(.configure(source.configuration(asPrimary: true)))

@@ -56,7 +56,7 @@ import Testing
                 care.drop = ["gone", "a_users_own"]
                 #expect(try tended(b, care).logical.map(\.confirmed) == [there.confirmed])
 
-                // Who was primary carries its slots on, and one that the standby would not start with
+                // A former primary carries its slots on, and one that the standby would not start with
                 // (wal_level) is no reason to stay down.
                 _ = try a.sql("alter system set wal_level = replica")
                 #expect(a.report.pendingRestart == [])
@@ -191,7 +191,7 @@ private final class Relay {
         _ = try session.query(statement, until: Deadline.after(.seconds(10)))
     }
 
-    /// The next one begins before the last one commits; a checkpoint writes down who runs.
+    /// The next one begins before the last one commits; a checkpoint writes down the running transactions.
     func pass() throws {
         try begin(sessions[last % 2])
         try send("commit", sessions[last % 2])

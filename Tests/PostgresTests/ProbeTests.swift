@@ -64,7 +64,7 @@ import Testing
         }
     }
 
-    /// A file system of its own, frozen: who writes waits in the kernel, as on a disk that hangs.
+    /// A file system of its own, frozen: a writer waits in the kernel, as on a disk that hangs.
     @Test(.enabled(if: HangingDisk.isPossible, "needs root, loop devices, mkfs.ext4 and fsfreeze"))
     func aDiskThatHangsIsSeenFromOutsideAndNothingElseWaits() throws {
         let directory = try TemporaryDirectory("wal")

@@ -38,7 +38,7 @@ import Testing
                 c.slots = [b.member.slotName, a.member.slotName]
                 try c.perform(.configure(c.configuration(asPrimary: true)))
                 #expect(c.report.position?.timeline == 3)
-                // The burnt one can't come back by following: its log is on a branch of its own.
+                // The burnt one can't come back by following: its WAL is on a branch of its own.
                 try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 3)))
                 #expect(try b.awaitSettled().timeline == 2)
                 // A member that was no part of either follows.

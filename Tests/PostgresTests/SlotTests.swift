@@ -6,7 +6,7 @@ import Testing
 @testable import Postgres
 
 @Suite struct SlotTests {
-    /// An owner that has the log from elsewhere leaves a slot behind that would keep dead rows for ever.
+    /// A standby that streams from elsewhere leaves a slot behind that would keep dead rows for ever.
     @Test(.requiresPostgres) func aSlotKeepsNoRowsForWhoStreamsFromSomebodyElse() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -84,7 +84,7 @@ struct CancelTests {
         backend.close()
         try proxy.answer(question.id, .client(talk.origin))
         #expect(try asking.receiveToEnd() == [])
-        // One word may still be asked about, the next is none of the cancel's.
+        // One reply may still be asked about, the next is none of the cancel's.
         try talk.server.send([1])
         try proxy.answer(try proxy.question().id, .copied)
         #expect(try talk.client.receive(1) == [1])
@@ -163,7 +163,7 @@ struct CancelledCommitTests {
         }
     }
 
-    /// A commit that waits for its copies, and is cancelled as by Ctrl-C.
+    /// A commit that waits for its standbys, and is cancelled as by Ctrl-C.
     private func cancelledCommit() throws -> ChildProcess {
         // With this setting Postgres does not even warn.
         let text = "set client_min_messages = error; insert into t values (1)"

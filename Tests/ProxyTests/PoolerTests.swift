@@ -28,7 +28,7 @@ struct PoolerTests {
         let far = try proxy.connect()
         try far.send(Packet.cancel)
         #expect(try pooler.accept().receive(Packet.cancel.count) == Packet.cancel)
-        // The pooler's own is for a session whose commits may wait for copies.
+        // The pooler's own is for a session whose commits may wait for standbys.
         let near = try proxy.connectLocally()
         try near.send(Packet.cancel)
         #expect(try proxy.question().1 == ProxyQuestion(epoch: 1, .client(process: 7)))
@@ -74,7 +74,7 @@ struct PoolerTests {
 }
 
 extension RealPostgresTests {
-    /// HAProxy lets in only who came to our port, which it can't know but from us.
+    /// HAProxy lets in only clients that came to our port, which it can't know but from us.
     @Test(.requiresTools("haproxy"), arguments: ["127.0.0.1", "::1"])
     func haproxyUnderstandsWhoComes(host: String) throws {
         let postgres = try RealPostgres()

@@ -125,7 +125,7 @@ struct ReadingTests {
         #expect(try asking.receiveToEnd() == [])
     }
 
-    /// A commit there may wait for copies.
+    /// A commit there may wait for standbys.
     @Test func aStandbyThatBecomesThePrimaryBeforeItsTurnGetsNoCancel() throws {
         let proxy = try RunningProxy()
         let (primary, near, far) = (try Backend(), try Backend(), try Backend())
@@ -165,7 +165,7 @@ struct ReadingTests {
         }
     }
 
-    /// A commit there may wait for copies.
+    /// A commit there may wait for standbys.
     @Test func aCancelForAStandbyThatHasBecomeThePrimaryIsAskedAbout() throws {
         let proxy = try RunningProxy()
         let backend = try Backend()

@@ -13,7 +13,7 @@ struct CatalogueTests {
         cluster.world.machines.map { $0.agent.node?.term ?? 0 }
     }
 
-    /// Every direction of every pair on its own: the other lines carry the majority's word.
+    /// Every direction of every pair on its own: the other lines carry the majority's messages.
     @Test func noOneWayCutBetweenTwoMembersMovesTheRoleOrRaisesTheTerm() throws {
         let cluster = wholeCluster(3)
         let (primary, before) = (try #require(cluster.primary), terms(cluster))
@@ -176,7 +176,7 @@ struct CatalogueTests {
         expectWhole(cluster, within: .seconds(90))
     }
 
-    /// Whoever is about to take over is struck in each step on the way there.
+    /// The member that is about to take over fails in each step on the way there.
     @Test(arguments: stride(from: 4000, through: 6400, by: 100).map { $0 })
     func theLeadersAgentDiesAnywhereInAFailover(_ milliseconds: Int) throws {
         let cluster = wholeCluster(3)
@@ -246,7 +246,7 @@ struct CatalogueTests {
         expectWhole(cluster, within: .seconds(60))
     }
 
-    /// Row 53: of five it alone got the last writes, and it is away when the others choose.
+    /// Row 53: of five it alone got the last writes, and it is absent when the others choose.
     @Test func whoIsAheadOnADeadBranchIsTakenBack() throws {
         let cluster = wholeCluster(5)
         let primary = try #require(cluster.primary)

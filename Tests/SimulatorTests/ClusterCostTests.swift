@@ -4,7 +4,7 @@ import Testing
 @testable import Simulator
 
 /// What a cluster costs its leader grows with its members as a straight line.
-@Suite("Herd cost")
+@Suite("Cluster cost")
 struct ClusterCostTests {
     @Test func theLeadersMessagesGrowAsAStraightLine() throws {
         let costs = try [3, 5, 8].map { members in
@@ -14,7 +14,7 @@ struct ClusterCostTests {
         let perVoter = costs[0] / 2
         let perLearner = [(costs[1] - costs[0]) / 2, (costs[2] - costs[1]) / 3]
         #expect(abs(perLearner[0] - perLearner[1]) < perLearner[0] / 10, "\(costs)")
-        // Who has no vote, and may be far away, costs less than half.
+        // A member without a vote, which may be far away, costs less than half.
         #expect(perLearner[0] < perVoter / 2, "\(costs)")
     }
 }

@@ -3,9 +3,9 @@ import Simulator
 import Supervision
 import Testing
 
-/// Copies taken from a standby that is offered for them (protocol: Rejoining).
+/// Base backups taken from a standby that is offered for them (protocol: Rejoining).
 @Suite struct CopySourceTests {
-    /// A leads, b is offered for copies, d is copying it.
+    /// A leads, b is offered for clones, d is cloning it.
     private func copying() throws -> Cluster {
         let cluster = Cluster(3) {
             $0.tags["b"] = ["clonefrom"]

@@ -51,7 +51,7 @@ struct DurabilityTests {
         #expect(cluster.document?.durability.mode == .quorum)
     }
 
-    /// Found by the nemesis, which took the status at its word and ended a primary that still counted alone.
+    /// Found by the nemesis, which believed the status and ended a primary that still counted alone.
     @Test func statusNamesNoStandbyBeforeItsRuleIsProven() throws {
         let cluster = Cluster(3) { $0.synchronousMode = .quorum }
         func told() -> [String]? {
@@ -136,7 +136,7 @@ struct DurabilityTests {
         #expect(cluster.run(within: .seconds(20)) { copies($0) == ["a", "b", "c", "d", "e"] } != nil)
         #expect(cluster.document?.durability.current.acknowledgements == 2)
         #expect(cluster.document?.relays.isEmpty == true)
-        // Two copies at home are enough for a commit, and one too few to know of all of them afterwards.
+        // Two standbys at home are enough for a commit, and one too few to know of all of them afterwards.
         cluster.crash("d")
         cluster.crash("e")
         #expect(writes(cluster, for: .seconds(20)))
@@ -300,7 +300,7 @@ struct DurabilityTests {
         #expect(cluster.lostWrites == 0)
     }
 
-    /// Who holds the most may not lead; what it has comes along.
+    /// The member with the most WAL may not lead; its WAL is fetched.
     @Test func whatAMemberHasThatCanNotLeadIsFetched() throws {
         let cluster = cluster(3, .off) { $0.tags = ["c": ["nofailover"]] }
         let primary = try #require(cluster.primary)

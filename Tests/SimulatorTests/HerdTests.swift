@@ -47,7 +47,7 @@ struct BootstrapTests {
         expectWhole(cluster, within: .seconds(60))
     }
 
-    /// Its proposal is its word: whoever has that needs the proposer no more.
+    /// A proposal is binding: a member that has it no longer needs the proposer.
     @Test func aFounderThatDiesAfterItsProposalIsNotWaitedFor() {
         let cluster = Cluster(3)
         #expect(cluster.run(within: .seconds(20)) { $0.hasAgreedToFound("b") } != nil)

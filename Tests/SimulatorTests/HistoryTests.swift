@@ -39,7 +39,7 @@ private struct Replay {
     static let limit = Duration.seconds(120)
 
     let cluster: Cluster
-    /// Who plays which real node: its primary is the primary here too whenever all are whole.
+    /// Which member plays which real node: the real primary is the primary here too whenever all are whole.
     private var cast: [String: MemberID] = [:]
 
     init(nodes: Int, seed: UInt64) {
@@ -76,7 +76,7 @@ private struct Replay {
 
     typealias Fault = @Sendable (Cluster, _ victim: MemberID, _ drawn: [MemberID]) -> Void
 
-    /// Loss and delay strike all cables here, a proxy is no process of its own, and Postgres has no catalogs.
+    /// Loss and delay affect all cables here, a proxy is no process of its own, and Postgres has no catalogs.
     static let faults: [String: Fault] = [
         "isolate": { cluster, victim, _ in cluster.isolate(victim) },
         "deaf": { cluster, victim, _ in cluster.cutTo(victim) },

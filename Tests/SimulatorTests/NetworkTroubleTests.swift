@@ -203,7 +203,7 @@ struct NetworkTroubleTests {
         #expect(scene.cluster.highestTerm == scene.term)
     }
 
-    /// At worst a few elections, and never two who write.
+    /// At worst a few elections, and never two writers.
     @Test(arguments: [0.1, 0.3])
     func aLossyNetworkIsAFewElectionsAtWorst(_ loss: Double) throws {
         let scene = try Scene()

@@ -54,7 +54,7 @@ import Testing
         _ loss: Explanation.Loss, in cluster: Cluster, from old: MemberID, _ story: String
     ) throws {
         let lostBefore = cluster.lostWrites
-        // The lease, the patience for silent copies and for a last primary that nobody has heard.
+        // The lease, the timeouts for silent standbys and for a last primary that nobody has heard.
         cluster.run(for: .seconds(20))
         let before = cluster.acknowledgedWrites
         cluster.run(for: .seconds(10))
@@ -97,7 +97,7 @@ import Testing
         #expect(blockage.remedy?.contains("bring one of them back") == true)
         for member in others { cluster.boot(member) }
         expectWhole(cluster, within: .seconds(60))
-        // The first write of the new reign is about to be proven.
+        // The first write of the new primary is about to be proven.
         #expect(cluster.run(within: .seconds(5)) { $0.explanation(by: primary)?.blockages == [] } != nil)
     }
 

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Simulator
 
-/// Where the rules wait for a person, and what his word does (protocol: Overrides; A new generation).
+/// Where the rules wait for an operator, and what an override does (protocol: Overrides; A new generation).
 @Suite("Overrides with consent")
 struct OverrideTests {
     private func cluster(_ members: Int, _ change: (inout Options) -> Void = { _ in }) -> Cluster {

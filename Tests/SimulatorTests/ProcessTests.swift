@@ -141,7 +141,7 @@ struct ProcessTests {
     }
 }
 
-/// A whole cluster of three in which acknowledged writes count on copies.
+/// A whole cluster of three in which acknowledged writes count on standbys.
 func quorumCluster(_ mode: Durability.Mode = .quorum, _ change: (inout Options) -> Void = { _ in }) -> Cluster
 {
     let cluster = Cluster(3) { options in
@@ -173,7 +173,7 @@ struct StateFileTests {
         #expect(cluster.lostWrites == 0)
     }
 
-    /// Row 31: who is left is no majority of those who could have voted, and knows it.
+    /// Row 31: the members left are no majority of those that could have voted, and know it.
     @Test func withTheStateOfAMajorityGoneNobodyLeadsByItself() throws {
         let cluster = quorumCluster()
         let victims = cluster.world.machines.map(\.id).filter { $0 != cluster.primary }

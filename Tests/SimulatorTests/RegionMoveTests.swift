@@ -58,7 +58,7 @@ import Testing
             #expect(done != nil, "\(cluster.complaint ?? "") \(cluster.traceTail)")
             #expect(cluster.document?.voters.current.count == 3)
             #expect(cluster.longestGap < .seconds(2), "\(cluster.longestGap)")
-            // Who has just started may not be asked to lead yet.
+            // A member that has just started may not be asked to lead yet.
             cluster.run(for: .seconds(5))
         }
         #expect(cluster.lostWrites == 0)
@@ -129,7 +129,7 @@ import Testing
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
-    /// A switchover at home waits for copies far behind no longer than for any that hangs.
+    /// A switchover at home waits for standbys far behind no longer than for any that hangs.
     @Test func aFarRegionThatTakesLittleInHoldsNobodyUp() throws {
         let cluster = Cluster(6, lease: .seconds(2)) { options in
             (options.elsewhere, options.synchronousMode) = (3, .quorum)
@@ -150,7 +150,7 @@ import Testing
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
-    /// With one copy there no commit waits for another afterwards: it is said before.
+    /// With one data member there, no commit waits for a standby afterwards: the dry run says so.
     @Test(arguments: [1, 2])
     func aDryRunTellsWhetherCommitsWillWaitForACopy(_ elsewhere: Int) throws {
         let cluster = whole(3 + elsewhere, elsewhere: elsewhere)

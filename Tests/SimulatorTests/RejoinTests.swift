@@ -77,7 +77,7 @@ struct RejoinTests {
     }
 
     /// A promotion that came to nothing on one node and then succeeded on another: its timeline is burnt, and
-    /// who began it is taken back.
+    /// the node that began it is rewound.
     @Test func aPromotionThatFailedIsTakenBackWhenAnotherSucceeds() throws {
         let cluster = wholeCluster(3)
         let old = try #require(cluster.primary)

@@ -99,7 +99,7 @@ import Testing
         #expect(cluster.violation == nil, tale(of: cluster))
     }
 
-    /// Who takes over from a primary that was lost on the way goes on with the move, though the far region
+    /// The successor of a primary that was lost on the way goes on with the move, though the far region
     /// has yet to connect to it.
     @Test(arguments: [Durability.Mode.off, .quorum])
     func theNextPrimaryGoesOnWithTheMove(_ mode: Durability.Mode) throws {

@@ -6,7 +6,7 @@ import Testing
 
 /// The role goes to a member that has no vote (protocol: Switchover to a member without a vote).
 @Suite struct VoteLoanTests {
-    /// How far the hand-over has come when its target is lost.
+    /// How far the switchover has come when its target is lost.
     enum Phase: CaseIterable {
         case wished, joint, lent, closed, released
 
@@ -155,7 +155,7 @@ import Testing
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
-    /// However far the hand-over is when the other is stopped, too: when both are back nothing is missing.
+    /// However far the switchover is when the other is stopped, too: when both are back nothing is missing.
     @Test(arguments: [0, 150, 400, 1500] as [Int64])
     func twoThatAreStoppedAtOnceComeBackWhole(_ milliseconds: Int64) throws {
         let cluster = whole(2)

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Supervision
 
-/// Who may copy the primary (protocol: Rejoining).
+/// Which member may clone the primary (protocol: Rejoining).
 @Suite struct CloneTurnTests {
     private func primary(
         with asking: [MemberID], copying: [MemberID] = [], far: [MemberID] = []

@@ -30,7 +30,7 @@ import Testing
         return document
     }
 
-    /// In mode `quorum_strict` writes would wait for copies that never count. The primary's always does.
+    /// In mode `quorum_strict` writes would wait for standbys that never count. The primary always does.
     @Test func copiesThatDoNotCountAreNotWaitedFor() {
         var document = history()
         document.durability.mode = .quorumStrict

@@ -13,7 +13,7 @@ import Testing
         #expect(trail.lag(of: LSN(995), at: at(101)) == 1)
         #expect(trail.lag(of: LSN(500), at: at(101)) == 50)
         #expect(trail.lag(of: LSN(5), at: at(101)) == nil)
-        // Nothing was written since: who is behind is so since then.
+        // Nothing was written since: a standby that is behind has been so since then.
         trail.note(LSN(1000), at: at(500))
         #expect(trail.lag(of: LSN(990), at: at(500)) == 400)
         trail.note(LSN(700), at: at(600))

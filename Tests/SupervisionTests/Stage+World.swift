@@ -8,7 +8,7 @@ struct LeaderWord {
     var from: MemberID
     var term: Term
     var opened: Bool
-    /// It is promoted, and its clients wait for copies still.
+    /// It is promoted, and its clients wait for standbys still.
     var isOpening = false
     var position: Position?
     /// The primary has not made a checkpoint on its timeline yet.

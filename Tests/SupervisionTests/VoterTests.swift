@@ -3,7 +3,7 @@ import Testing
 
 @testable import Supervision
 
-/// Who is made a voter, for every number of voters and of members that could become one.
+/// Which member is made a voter, for every number of voters and of members that could become one.
 @Suite struct VoterTests {
     /// A primary that leads `voters` voters (itself the first) and has `able` learners with data in `state`.
     private func primary(voters: Int, able: Int, _ state: DataState = .valid) throws -> Node {

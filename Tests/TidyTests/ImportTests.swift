@@ -1,7 +1,7 @@
 import TestSupport
 import Testing
 
-/// Who may import whom; see docs/internals/architecture.md.
+/// Which target may import which; see docs/internals/architecture.md.
 @Suite struct ImportTests {
     private static let systemModules = ["Glibc", "CLinux"]
 
@@ -30,7 +30,7 @@ import Testing
         }
     }
 
-    /// C libraries are behind one door each, so that their pitfalls are known in one place.
+    /// C libraries are behind one wrapper each, so that their pitfalls are known in one place.
     @Test(arguments: [
         ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]),
         ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]), ("CYAML", ["Importing"]),

@@ -4,7 +4,7 @@ import Testing
 /// The clock on the wall is set by people and by NTP, an hour back if they like: it may be shown, and nothing
 /// may be decided by it (protocol: Times).
 @Suite struct WallClockTests {
-    /// Who may look at it, and what for.
+    /// The files that may read the wall clock, and what for.
     static let places = [
         "Sources/Platform/Clocks.swift": "reads it",
         "Sources/Platform/Log.swift": "the date before a line of the log",

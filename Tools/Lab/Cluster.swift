@@ -8,14 +8,14 @@ internal import Synchronization
 public final class Cluster: Sendable {
     public struct Options: Sendable {
         public var nodes: Int
-        /// Places for nodes that are not started with the others and whom nobody expects.
+        /// Spare nodes, which are not started with the others and which the bootstrap does not expect.
         public var spares: Int
         public var placement: Placement
         /// Of namespaces; the nodes then have no IPv4 address but that of their own loopback.
         public var isIPv6Only = false
         /// Every node's name begins with it; its number comes last.
         public var namePrefix = "pg"
-        /// Where the nodes' doors lead. Another than `postgres` is there after `createDatabase`.
+        /// The database of the nodes' endpoints. Any but `postgres` exists only after `createDatabase`.
         public var database = "postgres"
         public var region: String
         /// By node, from the first; those beyond are in `region`.
@@ -46,7 +46,7 @@ public final class Cluster: Sendable {
     }
 
     public let options: Options
-    /// The founders.
+    /// The nodes that bootstrap the cluster.
     public let nodes: [ClusterNode]
     public let spares: [ClusterNode]
     public let network: Network?
@@ -137,13 +137,13 @@ public final class Cluster: Sendable {
 
     public func others(than node: ClusterNode) -> [ClusterNode] { nodes.filter { $0.name != node.name } }
 
-    /// Every founder is healthy and one of them is the writable primary.
+    /// Every initial member is healthy and one of them is the writable primary.
     public var isWhole: Condition { .whole(nodes.map(\.name)) }
 
     /// As `isWhole`, and every report is from after what happened last.
     public var isSettled: Condition { .settled(nodes.map(\.name)) }
 
-    /// All members are well, vote, and count as copies: the next loss costs nothing.
+    /// All members are healthy, vote, and count for commits: the next failure loses nothing.
     public var bearsALoss: Condition {
         let (whole, count) = (isWhole, nodes.count)
         return Condition("\(whole.what), all vote and all copies count") { view in

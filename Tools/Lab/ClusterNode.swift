@@ -23,7 +23,7 @@ public final class ClusterNode: Sendable {
     let installation: Installation
     private let agent = Mutex<ChildProcess?>(nil)
     private let lastStart = Mutex<Moment?>(nil)
-    /// Of this node alone, when it has others than the cluster.
+    /// This node's own programs, when they differ from the cluster's.
     private let ownPrograms = Mutex<Programs?>(nil)
 
     init(name: String, directory: String, place: Place, installation: Installation) {
@@ -105,7 +105,7 @@ public final class ClusterNode: Sendable {
 
     var programs: Programs { ownPrograms.withLock { $0 } ?? installation.programs }
 
-    /// What is started here from now on; what runs goes on.
+    /// Installs the programs that this node starts from now on; running processes are not affected.
     public func install(_ built: Programs) throws {
         let directory = "\(directory)/bin-\(UInt32.random(in: 0 ... .max))"
         let copy = try built.copied(to: directory, installation.machine)
@@ -114,7 +114,7 @@ public final class ClusterNode: Sendable {
 
     // MARK: The agent
 
-    /// Starts the agent as the Postgres user, in its own process group, its words appended to the log.
+    /// Starts the agent as the Postgres user, in its own process group, its output appended to the log.
     public func start() throws {
         let machine = installation.machine
         let words =

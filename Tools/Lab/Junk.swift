@@ -77,7 +77,7 @@ public final class Junk: Sendable {
         let left = connection.words.dropFirst(connection.said)
         guard connection.isTaken, !left.isEmpty else { return }
         let piece = connection.socket.isMultiple(of: 2) ? left : left.prefix(1)
-        // Who was sent away has nothing more to say.
+        // A write fails once the server has closed the connection, which is ignored.
         if case .bytes(let count)? = try? Sockets.write(connection.socket, piece) { connection.said += count }
     }
 }

@@ -51,7 +51,7 @@ public final class LogicalConsumer: Sendable {
         while !hasEnded {
             n += 1
             do throws(SessionError) {
-                // Whose machine is gone would take two seconds of each number.
+                // Moves on after a failure: a node whose machine is gone would cost two seconds per number.
                 let endpoint = cluster.nodes[(n / 100 + failures) % cluster.nodes.count].entrance
                 let open = try Session.reusing(session, at: endpoint, within: .seconds(2))
                 session = open
@@ -76,7 +76,7 @@ public final class LogicalConsumer: Sendable {
             "-s", "1", "-F", "1", "-f", file,
         ]
         while !hasEnded {
-            // Its end is its business: a primary that went away, a slot that is not there yet, or our kill.
+            // Any exit is fine: the primary went away, the slot is not there yet, or we killed it.
             _ = try? Tool.attempt(words, within: Self.life)
             pause(Self.beat)
         }

@@ -25,7 +25,7 @@ public struct NodeConfiguration: Sendable {
         settings["pgbackrest_program"] = node.installation.machine.unpackedPgBackRest
         let others = founders.filter { $0 != node.address }
         if !others.isEmpty { settings["peers"] = others.joined(separator: ", ") }
-        // Whoever is elsewhere only joins: a cluster is founded in one region.
+        // Nodes of other regions only join: a cluster is bootstrapped in one region.
         let home = options.regions.first ?? region
         if !others.isEmpty, founders.contains(node.address), region == home {
             let elsewhere = options.regions.prefix(founders.count).count { $0 != home }

@@ -9,7 +9,7 @@ public final class PlainPostgres: Sendable {
 
     public let name: String
     public let endpoint: Endpoint
-    /// By which the other server reaches it; `door` is how we do.
+    /// The address by which the other server reaches it; the laboratory uses `endpoint`.
     let peerAddress: String
     public let dataDirectory: String
     private var logPath: String { dataDirectory + ".log" }
@@ -18,7 +18,7 @@ public final class PlainPostgres: Sendable {
     private let postmaster = Mutex<ChildProcess?>(nil)
 
     /// - Parameters:
-    ///   - address: of our own eyes; Postgres listens on every address of its namespace.
+    ///   - address: the one that we connect to; Postgres listens on every address of its namespace.
     ///   - prefix: words that put it into a namespace.
     init(
         name: String, in directory: String, address: String, peerAddress: String, prefix: [String],

@@ -73,7 +73,7 @@ public final class Session {
         guard let connection = Session.begin(settings) else { throw .broken("libpq has no memory") }
         self.connection = connection
         self.endpoint = endpoint
-        // libpq prints the server's last words to stderr otherwise; those that matter come back as errors.
+        // libpq prints the server's last messages to stderr otherwise; those that matter come back as errors.
         PQsetNoticeProcessor(connection, { _, _ in }, nil)
         try Session.establish(connection, endpoint, until: .current + limit)
     }

@@ -52,15 +52,15 @@ public final class SingleWriterWatch: Sendable {
     private let threads = Mutex<[Thread]>([])
 
     /// - Parameters:
-    ///   - doors: every node's own Postgres port, not the relay's.
-    ///   - isLocal: does not wait for copies, which a fenced primary would never get: so even one that could
+    ///   - endpoints: every node's own Postgres port, not the proxy's.
+    ///   - isLocal: does not wait for standbys, which a fenced primary never gets: so even one that could
     ///     write only for itself is seen.
     public init(at endpoints: [Endpoint], isLocal: Bool = false) {
         self.endpoints = endpoints
         self.isLocal = isLocal
     }
 
-    /// What a node does for now does not count: a machine that wakes up may finish what it was at.
+    /// Ignores a node's writes for now: a machine that wakes up may finish a write that it had begun.
     public func overlook(_ node: String, _ isSo: Bool) {
         state.withLock { state in
             if isSo { state.overlooked.insert(node) } else { state.overlooked.remove(node) }

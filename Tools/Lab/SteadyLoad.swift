@@ -4,7 +4,7 @@ internal import Synchronization
 /// pgbench's own transactions at a fixed rate, which by default leaves most of a small machine to the
 /// cluster.
 ///
-/// pgbench ends when its sessions do, so it is started again and again, at each door in turn. A run that
+/// pgbench ends when its sessions do, so it is started again and again, at each endpoint in turn. A run that
 /// fails is no finding: the tables tell what was done. `PgBench.prepare` makes them.
 public final class SteadyLoad: Sendable {
     private let hasEnded = Atomic(false)

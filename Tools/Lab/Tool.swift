@@ -12,7 +12,7 @@ public enum Tool {
 
     /// Runs to the end and returns what was written to standard output.
     ///
-    /// - Throws: with the whole command line and its words when it fails or takes too long.
+    /// - Throws: with the whole command line and its output when it fails or takes too long.
     @discardableResult
     public static func run(_ words: [String], within limit: Duration = .seconds(60)) throws -> String {
         let outcome = try attempt(words, within: limit)

@@ -1,10 +1,10 @@
 internal import Platform
 internal import Synchronization
 
-/// Applications that write: one per door, each a unique row every beat, remembering what was acknowledged.
+/// Applications, one per endpoint, that each write a unique row every beat and note what was acknowledged.
 ///
 /// What Postgres acknowledged and is not there afterwards was lost; the longest time between two
-/// acknowledgements, through any door, is how long writes were away.
+/// acknowledgements, through any endpoint, is the write downtime.
 public final class Writer: Sendable {
     public struct Acknowledged: Sendable {
         public var id: Int64
@@ -21,13 +21,13 @@ public final class Writer: Sendable {
     }
 
     public static let table = "lab_writes"
-    /// The usual time between two writes through one door, from start to start.
+    /// The usual time between two writes through one endpoint, from start to start.
     public static let beat: Duration = .milliseconds(10)
     /// Between two logins at a member's own Postgres, which forks for each even while it refuses them.
     private static let loginPause: Duration = .milliseconds(50)
-    /// An application's patience: longer than any planned hand-over, shorter than a person's.
+    /// An application's timeout: longer than any switchover, shorter than a person would wait.
     private static let limit: Duration = .seconds(2)
-    /// Far above what a test of some minutes writes (3 doors x 100 per second); a bound all the same.
+    /// Far above what a test of some minutes writes (3 endpoints x 100 per second); a bound all the same.
     private static let mostRecords = 1_000_000
 
     private struct State {
@@ -46,7 +46,7 @@ public final class Writer: Sendable {
     private let state = Mutex(State())
     private let threads = Mutex<[Thread]>([])
 
-    /// - Parameter staysAtStandbys: for doors that are the members' own. A hundred logins a second at each
+    /// - Parameter staysAtStandbys: for the members' own endpoints. A hundred logins a second at each
     ///   standby would take the processor from what is measured.
     public init(
         through endpoints: [Endpoint], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false
@@ -56,7 +56,7 @@ public final class Writer: Sendable {
         self.beat = beat
     }
 
-    /// Makes the table through one door; run once per database.
+    /// Makes the table through one endpoint; run once per database.
     public static func prepare(_ endpoint: Endpoint) throws {
         let session = try Session(endpoint, within: .seconds(30))
         try session.run(
@@ -92,7 +92,7 @@ public final class Writer: Sendable {
         state.withLock { $0.errors.sorted { ($1.value, $0.key) < ($0.value, $1.key) } }
     }
 
-    /// How many connections and writes through a door were refused, cut, or not answered in time.
+    /// How many connections and writes through an endpoint were refused, cut, or not answered in time.
     public func failures(through endpoint: Endpoint) -> Int {
         state.withLock { $0.failuresByEndpoint[endpoint.node] ?? 0 }
     }
@@ -109,7 +109,7 @@ public final class Writer: Sendable {
         return longest
     }
 
-    /// The rows that were acknowledged and are not in the database behind `door`.
+    /// The rows that were acknowledged and are not in the database behind `endpoint`.
     public func lost(readingFrom endpoint: Endpoint) throws -> [Acknowledged] {
         // Taken first: what is acknowledged while the table is read need not be in what was read.
         let promised = acknowledged

@@ -3,7 +3,7 @@ internal import Lab
 
 /// The backup repository of a run with `--archive`.
 ///
-/// One backup is taken before the first strike and none by schedule, so the restore at the end needs every
+/// One backup is taken before the first fault and none by schedule, so the restore at the end needs every
 /// segment of the run. A later backup would hide a gap before it.
 struct Archive {
     let cluster: Cluster
@@ -37,7 +37,7 @@ struct Archive {
         guard let primary else { return }
         for _ in 0..<3 {
             pause(.milliseconds(300))
-            // An earlier strike may keep it from answering.
+            // An earlier fault may keep it from answering.
             _ = try? Session(primary.database, within: .seconds(2)).run("select pg_switch_wal()")
         }
     }

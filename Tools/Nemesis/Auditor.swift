@@ -30,7 +30,7 @@ final class Auditor {
     /// An ordinary role, as applications have.
     static let role = "shop"
     private static let password = "herd-shop"
-    /// A new client's patience, for the login and for the write.
+    /// A new client's timeout, for the login and for the write.
     private static let timeout = Duration.seconds(15)
     /// How long an audit waits for a cluster that mends itself.
     private static let selfRepair = Duration.seconds(15)
@@ -145,7 +145,7 @@ final class Auditor {
 
     /// Takes a machine's power if `explain` says that writes go on without it, and waits for that.
     ///
-    /// A cluster that is not green is taken at its word only if it calls the remaining primary ready.
+    /// A cluster that is not green is believed only if it calls the remaining primary ready.
     func inflictLoss(of victim: ClusterNode, asking node: ClusterNode) throws {
         let at = history.now
         let explanation: Explanation? = decode(

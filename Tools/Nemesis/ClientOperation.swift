@@ -14,7 +14,7 @@ public struct ClientOperation: Hashable, Codable, Sendable {
         case done
         /// Postgres said that nothing was done.
         case refused
-        /// The connection broke, or the client lost its patience: perhaps it was done.
+        /// The connection broke, or the client timed out: perhaps it was done.
         case unknown
     }
 

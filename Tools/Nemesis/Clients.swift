@@ -3,9 +3,9 @@ internal import Lab
 internal import Platform
 internal import Synchronization
 
-/// Applications that go on whatever happens: one for each load and each door.
+/// Applications that go on whatever happens: one for each load and each endpoint.
 final class Clients: Sendable {
-    /// From the start of a deed to that of the next.
+    /// The time from the start of one operation to the start of the next.
     private static let beat: Duration = .milliseconds(30)
 
     /// Of each client, by its name.
@@ -31,7 +31,7 @@ final class Clients: Sendable {
         }
     }
 
-    /// Waits for the last deeds.
+    /// Waits for the last operations.
     func stop() {
         hasEnded.store(true, ordering: .relaxed)
         let running = threads.withLock { threads in

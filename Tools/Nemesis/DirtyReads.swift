@@ -1,4 +1,4 @@
-/// A strike killed a node's postmaster between two moments, in microseconds since the history began.
+/// A fault killed a node's postmaster between two moments, in microseconds since the history began.
 struct PostmasterKill: Sendable {
     var node: String
     var began: Int
@@ -8,13 +8,13 @@ struct PostmasterKill: Sendable {
 /// The one thing that a reader may see and that need not stay.
 ///
 /// A commit stops waiting for standbys when the postmaster dies, and is visible until the other sessions have
-/// ended too (`SyncRepWaitForLSN`). So a session's last read from a postmaster that a strike has just killed
+/// ended too (`SyncRepWaitForLSN`). So a session's last read from a postmaster that a fault has just killed
 /// may end with an append that broke off at that time. The rest of what it saw is judged as ever.
 enum DirtyReads {
     /// How long backends outlive their postmaster, at most: a second.
     private static let afterlife = 1_000_000
 
-    /// - Returns: the deeds without the last number of each such read, and how many reads those are.
+    /// - Returns: the operations without the last number of each such read, and how many reads those are.
     static func excuse(_ clientOperations: [ClientOperation], after kills: [PostmasterKill]) -> (
         clientOperations: [ClientOperation], excused: Int
     ) {

@@ -2,7 +2,7 @@
 ///
 /// Times are in microseconds since the history began.
 enum Fact: Codable, Sendable {
-    /// Something was done without a command of the product: a strike, or an edit of a member's files.
+    /// Something was done without a command of the product: a fault, or an edit of a member's files.
     case unannounced(what: String, ended: Int)
     /// `matriarch checks --now` has run to its end.
     case checked(began: Int)

@@ -6,7 +6,7 @@ struct Fault: Sendable {
     let name: String
     /// Whether the cluster must take writes again while it lasts.
     var isBorne = true
-    /// Before that nobody can have noticed.
+    /// The least time that the fault lasts: the cluster can't have noticed it sooner.
     var least: Duration = .seconds(0)
     var leastNodes = 3
     var needsDisks = false
@@ -54,7 +54,7 @@ struct Fault: Sendable {
         },
     ]
 
-    /// Who waits for the hung disk of an earlier strike can't die, so that one goes on first.
+    /// A process that waits for a disk hung by an earlier fault can't die, so the disk is resumed first.
     private static let deaths: [Fault] = {
         let parts = [[ClusterNode.Part.agent], [.guardian], [.relay], [.postmaster], [.agent, .guardian]]
         return parts.map { parts in
@@ -129,7 +129,7 @@ struct Fault: Sendable {
         },
     ]
 
-    /// All later strikes meet it: an operator takes back only what keeps clients out.
+    /// All later faults meet this misconfiguration: an operator takes back only what keeps clients out.
     private static let inside = Fault(name: "inside-postgres") { scene in
         guard let primary = scene.primary else { return "there is no primary to do anything in" }
         let session = try Session(primary.database, within: .seconds(10))

@@ -33,7 +33,7 @@ struct Gauge: Equatable {
     }
 
     /// What each node keeps on its disk. The allowances are the bounds that the manual names: two files of
-    /// events, `max_wal_size` with `wal_keep_size`, and the few diverged logs that are kept.
+    /// events, `max_wal_size` with `wal_keep_size`, and the few sets of diverged WAL that are kept.
     static func ofDisks(_ cluster: Cluster) throws -> [Gauge] {
         try cluster.nodes.flatMap { node in
             let places = [

@@ -3,8 +3,8 @@ internal import Lab
 internal import Platform
 internal import Synchronization
 
-/// All deeds and all that was done to the cluster, in memory for the judges and in a file for people: a JSON
-/// object on each line.
+/// The clients' operations and all that was done to the cluster, in memory for the judges and in a file for
+/// people: a JSON object on each line.
 final class History: Sendable {
     private struct State {
         var clientOperations: [ClientOperation] = []
@@ -83,7 +83,7 @@ final class History: Sendable {
         }
     }
 
-    /// Who was told that something is done since a moment.
+    /// The clients that have had an operation acknowledged since a moment.
     func served(since moment: Int) -> Set<String> {
         state.withLock { Set($0.lastDone.filter { $0.value > moment }.keys) }
     }

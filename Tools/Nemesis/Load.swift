@@ -5,11 +5,11 @@ internal import Synchronization
 /// What clients do while things break, and what must be true of it afterwards.
 protocol Load: Sendable {
     var name: String { get }
-    /// What each member's copy must answer alike in the end.
+    /// A query that each member must answer alike in the end.
     var fingerprint: String { get }
     /// Makes the tables.
     func prepare(_ session: Session) throws
-    /// One deed; what it is goes into `deed` before it is asked for.
+    /// Runs one operation, which is described in `operation` before it is sent.
     func act(_ session: Session, _ operation: inout ClientOperation, _ random: inout SeededRandom)
         throws(SessionError)
     /// - Parameter session: to the primary, after everything.
@@ -17,7 +17,7 @@ protocol Load: Sendable {
 }
 
 extension Load {
-    /// An application's patience: longer than any planned hand-over, shorter than a person's.
+    /// An application's timeout: longer than any switchover, shorter than a person would wait.
     static var limit: Duration { .seconds(2) }
 
     func fingerprint(of table: String) -> String {
@@ -67,7 +67,7 @@ struct InsertLoad: Load {
         Judges.inserts(clientOperations, found: try rows(session))
     }
 
-    /// - Parameter deeds: of all loads; a run without this one has nothing to look for.
+    /// - Parameter clientOperations: of all loads; a run without this one has nothing to look for.
     func judge(_ clientOperations: [ClientOperation], restoredFrom began: Int, _ session: Session) throws
         -> [String]
     {

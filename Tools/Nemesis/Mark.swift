@@ -5,11 +5,11 @@ public struct Mark: Hashable, Codable, Sendable {
     /// The next loss costs nothing. Its nodes are all of them, the primary first.
     public static let whole = "whole"
 
-    /// The name of a strike, `mend` or `whole`.
+    /// The name of a fault, `mend` or `whole`.
     public var mark: String
     /// In microseconds since the history began.
     public var at: Int
-    /// Who was drawn for it, the victim first.
+    /// The nodes that were drawn for it, the victim first.
     public var nodes: [String]
     /// For people.
     public var what: String?

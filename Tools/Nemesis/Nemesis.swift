@@ -7,13 +7,13 @@ public final class Nemesis {
         public var minutes = 10.0
         public var seed = UInt64.random(in: 1...9999)
         public var nodes = 3
-        /// Only strikes and operations of these names; all when empty.
+        /// Only faults and operations of these names; all when empty.
         public var only: Set<String> = []
         /// Only loads of these names; all when empty.
         public var loads: Set<String> = []
         /// Whether the cluster has backups, and is restored in the end.
         public var archives = false
-        /// Whether an operator works between the strikes, and what the cluster says of its health is judged.
+        /// Whether an operator works between the faults, and what the cluster says of its health is judged.
         public var hasOperator = false
         /// Where the history goes.
         public var history = ""
@@ -37,13 +37,13 @@ public final class Nemesis {
     private var rounds = 0
     /// How many of `HealthJudge`'s complaints were said when they arose.
     private var told = 0
-    /// Draws strikes and pauses. A strike draws for itself: how often depends on how the cluster is.
+    /// Draws faults and pauses. A fault has its own generator: how often it draws depends on the cluster.
     private var plan: SeededRandom
     private var refusals = 0
     private var kills: [PostmasterKill] = []
     private var lastFault = "no strike"
     private var complaints: [String] = []
-    /// Of the members, when the cluster did not come right.
+    /// What the members were waiting for when the cluster did not recover.
     private var lastWords: [String]?
     private var firstGauges: [Gauge] = []
     private let loads: [any Load]
@@ -145,7 +145,7 @@ public final class Nemesis {
         scene.watch.stop()
     }
 
-    /// One strike, often a second one while it lasts or while the cluster recovers; then everything is mended
+    /// One fault, often a second one while it lasts or while the cluster recovers; then everything is mended
     /// and must come right.
     private func round() throws {
         let start = history.now
@@ -169,7 +169,7 @@ public final class Nemesis {
         try comeRight(since: start)
     }
 
-    /// A round of strikes, or one of operations. After either the cluster must be green again by itself.
+    /// A round of faults, or one of operations. After either the cluster must be green again by itself.
     private func round(with admin: Operator) throws {
         rounds += 1
         defer { tellFindings() }
@@ -181,7 +181,7 @@ public final class Nemesis {
         guard admin.auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
     }
 
-    /// One operation, at times a second one, an audit, and then often a promised loss or a strike.
+    /// One operation, at times a second one, an audit, and then often a promised loss or a fault.
     private func operate(_ admin: Operator) throws {
         let (start, cluster) = (history.now, scene.cluster)
         // A round takes some fifteen seconds, so what is final waits for the second half of the run.

@@ -172,7 +172,7 @@ extension Operator {
         return "refused while the repository is closed"
     }
 
-    /// Sets what only the new version knows while the reserve is away, and asks for the rollback.
+    /// Sets what only the new version knows while the reserve is down, and asks for the rollback.
     private func outgrowTheReserve() throws -> String {
         guard let name = try cluster.primary().view().upgrade?.reserve else { return "there is no reserve" }
         let reserve = try cluster.node(name)

@@ -6,8 +6,8 @@ struct Rollback: Sendable {
     var began: Int
     var ended: Int
 
-    /// - Returns: the deeds without those that a discarded version has answered. The judges then demand all
-    ///   that the old version has acknowledged, and take anything that is left of the new one for invented.
+    /// - Returns: the operations without those that a discarded version has answered. The judges then demand
+    ///   all that the old version has acknowledged, and take anything left of the new one for invented.
     static func survivors(of clientOperations: [ClientOperation], after rollbacks: [Rollback])
         -> [ClientOperation]
     {

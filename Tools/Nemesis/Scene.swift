@@ -15,18 +15,18 @@ final class Scene {
     let files: MemberFiles?
     /// Whether anything of `Misconfiguration.all` was done.
     var hasMisconfiguration = false
-    /// What an operator has yet to type for it.
+    /// The statements that an operator has yet to run to take the misconfiguration back.
     var misconfigurationRemedies: [String] = []
-    /// For the strike at hand.
+    /// The generator for the current fault.
     var random = SeededRandom(seed: 0)
-    /// Whom it has drawn, the victim first.
+    /// The nodes that the current fault has drawn, the victim first.
     private(set) var drawn: [ClusterNode] = []
     /// Of each node, with its data and its state. Without loop devices there are none, and disks are left
     /// alone.
     private let disks: [String: HangingDisk]
     private var fullDisks: Set<String> = []
     private var readOnly: Set<String> = []
-    /// Whose memory is gone since all were whole: of a second one only people could know what went with it.
+    /// The node that lost its state since the cluster was whole; only people could judge a second such loss.
     private var forgetful: String?
 
     /// - Parameter operations: those that the cluster must be made for; nil in a run without an operator.
@@ -34,7 +34,7 @@ final class Scene {
         let settings = ["lease_duration": "2s"]
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
-        // Mischief is done to the database postgres.
+        // Misconfigurations are made in the database postgres.
         options.database = "app"
         options.ownPostgres = needs.contains(.twoMinors)
         cluster = try Cluster(options)
@@ -54,7 +54,7 @@ final class Scene {
         try cluster.moveAway([cluster.nodes[nodes - 1]], by: .zero)
     }
 
-    /// With room for all the WAL that members keep for one that is away.
+    /// With room for all the WAL that members keep for one that is down.
     private static func makeDisks(_ cluster: Cluster) throws -> [String: HangingDisk] {
         try cluster.nodes.reduce(into: [:]) { disks, node in
             disks[node.name] = try HangingDisk(at: node.ownVolume, megabytes: 4000)
@@ -136,7 +136,7 @@ final class Scene {
         try disks[node.name]?.hang()
     }
 
-    /// Nobody who waits for a disk can be killed. One that does not hang can't be let go on.
+    /// Resumes a hung disk, since a process that waits for it can't be killed; ignored if it does not hang.
     func letDiskGoOn(of node: ClusterNode) { try? disks[node.name]?.goOn() }
 
     /// Old WAL files are used again for a while, so somebody has to write.
@@ -190,7 +190,7 @@ final class Scene {
         try files?.mend()
         for node in cluster.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
         try cluster.until("nobody is paused", within: Scene.limit) {
-            // Who has just started does not answer yet.
+            // An agent that has just started does not answer yet.
             let told = cluster.nodes.map { ($0, try? $0.get("/status").body) }
             guard let node = told.first(where: { $0.1?.contains("\"paused\":true") == true })?.0 else {
                 return told.contains { $0.1 != nil }

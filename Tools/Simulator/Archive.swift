@@ -3,7 +3,7 @@ import Supervision
 
 /// The WAL archive, which all machines share.
 struct Archive {
-    /// A segment file: its number, and the branch of the log that its last byte belongs to.
+    /// A segment file: its number, and the branch of the WAL that its last byte belongs to.
     struct Segment: Hashable {
         let branch: Int
         let number: UInt64
@@ -25,7 +25,7 @@ struct Archive {
 
 /// Which segments a data directory has in pg_wal, by number.
 struct WALFiles {
-    /// The first segment that came with the copy. Earlier ones were never here.
+    /// The first segment that came with the base backup. Earlier ones were never here.
     let copiedFrom: UInt64
     /// Earlier segments were recycled.
     var oldest: UInt64
@@ -45,7 +45,7 @@ extension World {
             branch: wal.prefix(of: log, upTo: archive.start(of: number + 1)).branch, number: number)
     }
 
-    /// I33: the first segment before `end` that a restore along this log would miss without an alarm.
+    /// I33: the first segment before `end` that a restore along this WAL would miss without an alarm.
     func firstHole(in log: Log, before end: LSN) -> UInt64? {
         (archive.number(of: WriteAheadLog.firstLSN)..<archive.number(of: end)).first {
             let wanted = segment($0, of: log)
@@ -126,7 +126,7 @@ extension OrderLane {
         return world.wal.contains(whole, in: theirs.log)
     }
 
-    /// A member may lack a segment only because its data was copied later.
+    /// A member may lack a segment only because its data was cloned later.
     private func giveUp(_ segment: Archive.Segment, _ files: WALFiles) {
         guard !world.archive.stored.contains(segment), !world.archive.givenUp.contains(segment) else {
             return
@@ -138,7 +138,7 @@ extension OrderLane {
     }
 
     /// When all agents have forgotten how far the archive is complete, a member can't know what it lacks
-    /// from before its copy. Only a look into the archive finds that gap.
+    /// from before its base backup. Only a look into the archive finds that gap.
     private func excuseUnknown(before end: UInt64, of log: Log) {
         let first = world.archive.number(of: WriteAheadLog.firstLSN)
         for number in first..<max(first, end) {

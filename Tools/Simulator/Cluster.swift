@@ -56,7 +56,7 @@ public final class Cluster {
     public var document: ClusterDocument? { world.newestCommitted?.document }
     public func document(of member: MemberID) -> ClusterDocument? { node(member)?.document }
     public func dataState(_ member: MemberID) -> DataState? { node(member)?.dataState }
-    /// A founding proposal is on its disk.
+    /// A bootstrap proposal is on its disk.
     public func hasAgreedToFound(_ member: MemberID) -> Bool { machine(member).agent.durable.grant != nil }
     public func leads(_ member: MemberID) -> Bool { node(member)?.isLeader ?? false }
     public func rule(_ member: MemberID) -> String? { node(member)?.decision.rule }
@@ -76,12 +76,12 @@ public final class Cluster {
 
     private func node(_ member: MemberID) -> Node? { machine(member).agent.node }
 
-    /// Streaming from the primary and counted as a copy.
+    /// Whether the member streams from the primary and counts as a valid standby.
     public func follows(_ member: MemberID) -> Bool {
         world.isFollowing(machine(member))
     }
 
-    /// Who its Postgres has the log from at the moment.
+    /// The member from which its Postgres streams WAL at the moment.
     public func source(of member: MemberID) -> MemberID? {
         machine(member).postgres.server?.receiver.map { world.machines[$0.source].id }
     }
@@ -98,7 +98,7 @@ public final class Cluster {
     /// Why a primary opened last, as its own event says.
     public var lastCause: EventRecord.Cause? { world.tally.lastCause }
 
-    /// How often a data directory was copied whole, and how often it was taken back to the history.
+    /// How often a data directory was cloned, and how often it was rewound.
     public var clones: Int { world.tally.clones }
     public var clonesOfStandbys: Int { world.tally.clonesOfStandbys }
     public var clonesAtOnce: Int { world.tally.clonesAtOnce }
@@ -201,7 +201,7 @@ public final class Cluster {
 
     public func ask(_ command: Command, of member: MemberID) { world.ask(command, of: machine(member)) }
 
-    /// Whatever may be lost by it.
+    /// Forces a failover, whatever data it may lose.
     public func forceFailover(to target: MemberID? = nil, at member: MemberID) {
         ask(.forceFailover(target: target, .simulated), of: member)
     }

@@ -42,19 +42,19 @@ extension Faults {
         case .changeSettings: world.ask(.configure(otherSettings()), of: asked)
         case .replaceMachine:
             // A new machine at an address that is not on record is a stranger: a person removes the old one.
-            // Nor does anybody hear a candidate while his own address is wrong everywhere.
+            // Nor does a member hear a candidate while its own address is wrong everywhere.
             if canBeSpared(victim), world.machines.allSatisfy(isWhereRecorded) { victim.replace() }
         default:
             // Someone whose address is wrong everywhere can't be heard by candidates for a while.
-            // A sole voter leads from there; but who must hear of frozen copies can't, at an address that
+            // A sole voter leads from there; but one that must hear of frozen standbys can't, at an address
             // nobody knows yet (protocol: Joining and voters).
             let document = world.newestCommitted?.document
-            // Nor can who may have lent its vote a moment ago: then another must hear it, too.
+            // Nor can a voter that may have just lent its vote: then another member must hear it, too.
             let leadsAlone =
                 document?.voters.all == [victim.id] && document?.durability.isQuorum == false
                 && document?.switchover == nil
             guard canBeSpared(victim) || leadsAlone else { return }
-            // Two who moved at once know no address of each other: that is for a person, and `peers`.
+            // Two members that moved at once can't find each other: an operator must mend `peers`.
             guard world.machines.allSatisfy(isWhereRecorded) else { return }
             moves += 1
             victim.move(to: "\(victim.id.name)\(moves).herd")
@@ -138,7 +138,7 @@ extension Faults {
         later(.seconds(2)) { [self] in resumeCluster() }
     }
 
-    /// Now and then somebody looks who was removed as dead and is up again.
+    /// Now and then an operator lets back the members that were removed as dead and are up again.
     func letBackTheDead() {
         later(.seconds(15)) { [self] in
             for machine in world.machines where machine.agent.process.isRunning { letBack(machine) }
@@ -160,7 +160,7 @@ extension Faults {
         guard Settled.complaint(in: world) == nil, let document = world.newestCommitted?.document,
             document.primary?.member != machine.id, document.switchover == nil, document.loan == nil,
             document.instance(of: machine.id) == machine.settings.member.instance,
-            // Nobody counts whose state was put back, though it be down and not found out yet.
+            // A member whose state was put back does not count, even if it is down and not found out yet.
             !world.machines.contains(where: \.isRolledBack)
         else { return false }
         return document.voters.isMajority { $0 != machine.id }

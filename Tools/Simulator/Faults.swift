@@ -4,7 +4,7 @@ import Supervision
 /// Brings about the troubles of a swarm, one after the other and often several at once.
 final class Faults {
     unowned let world: World
-    /// When what is drawn: the same whatever is left out of the run.
+    /// Draws the times and kinds of faults: the same whatever is left out of the run.
     private var rhythm: SeededRandom
     /// The details of the newest injection, the same whatever is left out before it.
     var random: SeededRandom
@@ -155,7 +155,7 @@ final class Faults {
         }
     }
 
-    /// A voter whose clock jumps forgets its promise too early: whoever writes now may get company.
+    /// A voter whose clock jumps forgets its promise too early: a second primary may then appear.
     private func jumpClock(_ machine: Machine) {
         for other in world.machines { other.isExcused = true }
         machine.clock.jump(by: random.duration(upTo: world.options.lease * 2), at: world.now)
@@ -193,7 +193,7 @@ final class Faults {
             machine.crash()
             machine.putBack(copy, part)
             guard copy.decidesAlone, part != .data else { return later(spell()) { machine.boot() } }
-            // The protocol promises that it is told only if it is heard before it would lead.
+            // The protocol detects the rollback only if the member is heard before it would lead.
             quietUntil = world.now + .seconds(3) + world.options.timings.promise * 2
             machine.boot()
         }

@@ -47,10 +47,10 @@ final class Machine {
         isExcused = hasWrongClock
     }
 
-    /// By more than the protocol bears.
+    /// Whether the clock drifts by more than the protocol tolerates.
     var hasWrongClock: Bool { abs(clockDrift) > 1000 }
     var id: MemberID { settings.member.id }
-    /// In which it may write, or would.
+    /// The generation in which this machine may write, or would.
     var generation: Generation {
         let epoch = postgres.mightAcknowledge ? guardian.newestEpoch : guardian.epoch
         return Generation(of: epoch ?? agent.durable.hard.term)
@@ -218,8 +218,8 @@ final class Machine {
         agent.start()
     }
 
-    /// Who was alone at first had no `peers`; a replacement set up without any would be alone again. So would
-    /// replaced founders be that are cut off from all who live elsewhere.
+    /// A node that began alone had no `peers`; a replacement without any would be alone again. So would
+    /// replaced initial members that are cut off from all members in other regions.
     private func learnPeers() {
         let others = world.machines.filter { $0 !== self }
         guard !others.isEmpty else { return }
@@ -229,7 +229,7 @@ final class Machine {
         }
     }
 
-    /// People mend `peers` where it names an address that is gone; who seeks the cluster is started anew.
+    /// An operator corrects an outdated address in `peers`; an agent that seeks the cluster is restarted.
     func learnSeed(_ former: String, isNow address: String) {
         for index in settings.seeds.indices where settings.seeds[index].host == former {
             settings.seeds[index].host = address

@@ -86,19 +86,19 @@ public struct Options: Hashable, Sendable {
     /// Mean time between faults; nil for none at all.
     public var faultInterval: Duration?
     public var faults: [Fault: Int] = [:]
-    /// How many machines may join beyond the founders.
+    /// How many machines may join beyond the initial members.
     public var joiners = 0
     /// One of the joiners brings a database of another cluster.
     public var foreignJoiner = false
-    /// So many founders, the last by name, are in another region than the primary's.
+    /// So many initial members, the last by name, are in another region than the primary's.
     public var elsewhere = 0
-    /// The last founder only votes.
+    /// The last initial member only votes.
     public var witness = false
-    /// Of founders and joiners, by name.
+    /// The tags of initial members and joiners, by name.
     public var tags: [MemberID: [String]] = [:]
     public var synchronousMode = Durability.Mode.off
     public var syncDrop: Duration = .seconds(3)
-    /// Whether the copies of the other region count for commits too.
+    /// Whether the standbys of the other region count for commits too.
     public var countsFarCopies = false
     /// `cascade = region`; else `off`.
     public var hasRelays = true

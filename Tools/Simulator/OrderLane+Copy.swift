@@ -88,7 +88,7 @@ extension OrderLane {
             checkpointTimeline: theirs.checkpointTimeline, configuration: configuration, major: theirs.major)
     }
 
-    /// Why the source won't give a copy; nil when it will.
+    /// Why the source won't give a base backup; nil when it will.
     private func refusal(of source: Machine, _ upstream: Upstream, _ systemIdentifier: UInt64) -> String? {
         guard world.network.connects(machine.index, source.index, .replication),
             source.postgres.postmaster.isRunning, let server = source.postgres.server,

@@ -119,7 +119,7 @@ extension PostgresModel {
             guard let receiver = server?.receiver, receiver.number == number else { return }
             let source = world.machines[receiver.source]
             let isReached = world.network.connects(machine.index, source.index, .replication)
-            // A walsender that gave up while this machine was suspended answers the next word with a reset.
+            // A walsender that gave up while this machine was suspended resets at the next message.
             let lives =
                 source.postgres.postmaster.isAlive && source.postgres.postmaster.life == receiver.sourceLife
                 && source.postgres.server?.senders[machine.index]?.receiver == number

@@ -62,7 +62,7 @@ extension PostgresModel {
         server?.waiters.append(Waiter(log: log, done: done))
     }
 
-    /// A standby's word arrived at its walsender, which lets go by its own copy of the rule.
+    /// A standby's reply arrived at its walsender, which releases commits by its own copy of the rule.
     func releaseWaiters(by standby: Int) {
         guard server?.waiters.isEmpty == false, let sender = server?.senders[standby],
             case .any(let needed, let names) = sender.rule, names.contains(sender.name), needed > 0,
@@ -93,7 +93,7 @@ extension PostgresModel {
         world.observe(.acknowledged(machine, log))
     }
 
-    /// The place of the log from which on no process goes by an older rule: a record written after all were
+    /// The LSN from which on no process goes by an older rule: a record written after all were
     /// told, once every walsender has passed it on.
     func beginBarrier() -> LSN {
         append(WriteAheadLog.checkpointBytes, write: nil)

@@ -40,7 +40,7 @@ final class PostgresModel {
         /// Whether sessions wait at all.
         var isWaitPublished: Bool
         var waiters: [Waiter] = []
-        /// Without it nobody can ask how far a piece of a record goes that the log ends with.
+        /// Whether WAL was received: only then can the end of a trailing partial record be queried.
         var hasReceived = false
         /// What sessions see from the start, whether or not anybody was told of it before; nil once they did.
         var unread: Log?
@@ -62,7 +62,7 @@ final class PostgresModel {
         var sent: LSN
         var flushed: LSN
         var isBusy = false
-        /// Its own copy.
+        /// This walsender's own copy of the synchronous rule.
         var rule: Standbys
         /// Told to read the settings anew; until it has, it sends nothing more.
         var isReloadPending = false
@@ -219,7 +219,7 @@ final class PostgresModel {
         guard let phase = server?.phase, phase != .stopping else { return }
         if phase == .primary { append(WriteAheadLog.checkpointBytes, write: nil) }
         server?.phase = .stopping
-        // Who waits learns nothing.
+        // Sessions that wait for a commit get no answer.
         server?.waiters = []
         world.writersMayHaveChanged(machine)
         let began = world.now

@@ -52,7 +52,7 @@ enum Settled {
         return security.isTLSInForce == security.wantsTLS ? nil : "TLS is still \(security.tls)"
     }
 
-    /// Near enough to count: who takes in less than is written never is.
+    /// Whether a standby is near enough to count; one that receives slower than the primary writes never is.
     private static func isCaughtUp(_ machine: Machine?, with primary: Machine) -> Bool {
         guard let machine, machine !== primary else { return machine != nil }
         guard let sender = primary.postgres.server?.senders[machine.index], sender.isStreaming else {
@@ -61,7 +61,7 @@ enum Settled {
         return sender.flushed.behind(primary.postgres.position.lsn) <= 1 << 20
     }
 
-    /// A copy that an acknowledged write should count on, and does not.
+    /// A standby that an acknowledged write should count on, and does not.
     private static func uncounted(
         _ document: ClusterDocument, _ primary: Machine, in world: World
     ) -> String? {

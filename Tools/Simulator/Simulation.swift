@@ -56,7 +56,7 @@ public struct Simulation: Hashable, Sendable {
         faults.begin()
         world.run(until: .zero + length)
         if world.violation == nil, !world.isExhausted { recover(world, faults) }
-        // What is still due holds the world, which holds it.
+        // Pending events retain the world, which retains them.
         defer { world.schedule = Schedule() }
         return Outcome(
             violation: world.violation, length: world.now - .zero, events: world.schedule.happened,
@@ -88,7 +88,7 @@ public struct Simulation: Hashable, Sendable {
         if world.violation == nil, (world.clients.lastAcknowledged ?? .zero) <= before {
             return world.fail("I29 liveness", "no client's write comes to an end")
         }
-        // Who falls behind for a moment counts again by a change, which may be under way just now.
+        // A standby that lags for a moment is counted again by a change, which may be under way just now.
         world.run(until: world.now + .seconds(5)) { Settled.complaint(in: world) == nil }
         if let complaint = Settled.complaint(in: world) {
             world.fail("I29 liveness", "not for long: \(complaint)")

@@ -59,7 +59,7 @@ final class World {
         audience = Sight.allCases.map { sight in
             checkers.indices.filter { checkers[$0].sights.contains(sight) }
         }
-        // The same is set everywhere: whoever is elsewhere founds nothing all the same.
+        // All machines get the same setting; those in another region still do not bootstrap.
         let founders = options.members - options.elsewhere
         for number in 0..<options.members { addMachine(World.names[number], founders: founders) }
         clients.begin(self)
@@ -214,16 +214,16 @@ final class World {
 
     /// Whether the protocol promises to bear this machine's going back: the cluster is whole, a majority is
     /// left without it, another voter holds what may not be lost, and every other member has seen how far it
-    /// had got. Who never heard of a vote can't miss it.
+    /// had got. A member that never heard of a vote can't miss it.
     func bears(_ machine: Machine, goingBackTo copy: Machine.DiskCopy) -> Bool {
         guard Settled.complaint(in: self) == nil, let document = newestCommitted?.document,
             !document.voters.isJoint, document.voters.current.count >= 3,
             copy.state.instance == machine.agent.durable.instance, copy.state.hard.committed != nil,
             !(document.durability.isQuorum && document.durability.current.members == [machine.id])
         else { return false }
-        // Who starts over at another address than the one on record is let in again by a person only.
+        // Only an operator can readmit a member that starts over at another address than the one on record.
         guard document.member(machine.id)?.address == machine.settings.member.address else { return false }
-        // Whoever of then is still the same can tell it; who knew nobody can't be told.
+        // Only a member that is unchanged since the copy can tell it; if it knew none, it can't be told.
         let isKnown = copy.state.hard.accepted?.document.members.contains { then in
             then.id != machine.id && document.member(then.id)?.instance == then.instance
                 && document.member(then.id)?.address == then.address
@@ -244,7 +244,7 @@ final class World {
             }
     }
 
-    /// Who has seen further may have forgotten it in a crash of its own: what nobody is left to remember is
+    /// A member that has seen further may have forgotten it in a crash: what no member remembers is
     /// not missed (protocol: Rolled back).
     func forgetRollbacks() {
         for machine in machines where machine.isRolledBack {

@@ -25,7 +25,7 @@ struct WriteAheadLog {
         /// Where it left its parent; nil for the first of a database.
         let parent: Log?
         let start: LSN
-        /// Of all copies the longest.
+        /// The end of the longest copy of this branch.
         var end: LSN
         /// Records that carry a client's write, in order.
         var writes: [Record] = []
@@ -52,7 +52,7 @@ struct WriteAheadLog {
                 timeline: timeline, parent: nil, start: WriteAheadLog.firstLSN, end: WriteAheadLog.firstLSN))
     }
 
-    /// A promotion: a new timeline from where the log ends, begun by its end-of-recovery record.
+    /// A promotion: a new timeline from where the WAL ends, begun by its end-of-recovery record.
     mutating func promote(_ log: Log, to timeline: Timeline) -> Log {
         var promoted = add(Branch(timeline: timeline, parent: log, start: log.end, end: log.end))
         _ = append(to: &promoted, bytes: WriteAheadLog.checkpointBytes, write: nil)
@@ -96,14 +96,14 @@ struct WriteAheadLog {
 
     func position(of log: Log) -> Position { Position(timeline: timeline(of: log), lsn: log.end) }
 
-    /// The ways that the log came, newest first, each with the place up to which the log holds it.
+    /// The branches that this WAL came by, newest first, each with the LSN up to which it holds them.
     func history(of log: Log) -> [Log] {
         var chain = [log]
         while let last = chain.last, let parent = branches[last.branch].parent { chain.append(parent) }
         return chain
     }
 
-    /// What the history file of the log's timeline says.
+    /// What the history file of this WAL's timeline says.
     func forks(leadingTo log: Log) -> [TimelineFork] {
         let chain = history(of: log)
         return zip(chain, chain.dropFirst()).reversed().map { child, parent in
@@ -139,7 +139,7 @@ struct WriteAheadLog {
         return place == 0 ? .aheadOfServer : .pastBranchPoint
     }
 
-    /// The clients' writes of the log that are not in `other`.
+    /// The clients' writes in `log` that are not in `other`.
     func writes(of log: Log, notIn other: Log) -> [WriteID] {
         var missing: [WriteID] = []
         for part in history(of: log) {

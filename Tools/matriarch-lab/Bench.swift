@@ -1,16 +1,16 @@
 import Glibc
 import Lab
 
-/// `make bench`: how long writes are away after each fault, beside Postgres alone in the same run.
+/// `make bench`: the write downtime after each fault, beside Postgres alone in the same run.
 struct Bench {
     struct Fault {
         var name: String
-        /// Does it to the primary and returns when it began.
+        /// Inflicts the fault on the primary and returns when it began.
         var inflict: (Cluster, ClusterNode) throws -> Moment
-        /// Puts what is away back, given the former primary.
+        /// Brings back what is down, given the former primary.
         var mend: (Cluster, ClusterNode) throws -> Void = { _, _ in }
         var needsCables = false
-        /// Writes are away already when it begins: what counts is when they come back.
+        /// Writes have stopped before the fault begins: what counts is when they resume.
         var isDark = false
         /// Another node takes over; until then the old one may go on writing for what is left of its lease.
         var replaces = false

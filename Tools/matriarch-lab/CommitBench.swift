@@ -47,7 +47,7 @@ struct CommitBench {
             within: Self.timeout)
     }
 
-    /// The first door is the baseline.
+    /// The first endpoint is the baseline.
     private func compare(_ endpoints: [Endpoint], names: (String, String), in cluster: Cluster) throws {
         for endpoint in endpoints {
             let session = try Session(endpoint, within: .seconds(5))

@@ -68,7 +68,7 @@ extension Demo {
         try show(cluster, "status")
     }
 
-    /// Votes and copies that count are in the region, as many as it has.
+    /// Voters and synchronous standbys are in the region, as many as it has.
     private static func counts(in region: String) -> Condition {
         Condition("votes and copies are in \(region)") { view in
             let voters = view.members.filter(\.voter)

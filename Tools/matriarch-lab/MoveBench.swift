@@ -46,7 +46,7 @@ struct MoveBench {
         return writer.longestGap(since: start).length
     }
 
-    /// Standbys fetch the last segment of the log anew from a new primary: an empty one would flatter.
+    /// Standbys fetch the last WAL segment anew from a new primary: an empty one would flatter.
     private func fillHalfASegment() throws {
         try Session(try cluster.primary().database, within: .seconds(10)).run(
             "select pg_switch_wal(); select pg_logical_emit_message(true, 'bench', repeat('x', 8000000))",

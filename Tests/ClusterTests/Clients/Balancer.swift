@@ -3,8 +3,8 @@ import Lab
 import Platform
 import Synchronization
 
-/// Sends each connection to the next of some doors, as a load balancer does: a cancel comes in at another
-/// node than its session.
+/// Sends each connection to the next of some endpoints, as a load balancer does: a cancel comes in at
+/// another node than its session.
 final class Balancer: Sendable {
     let endpoint: Endpoint
     private let listener: Int32

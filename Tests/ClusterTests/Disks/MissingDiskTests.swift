@@ -55,7 +55,7 @@ extension RealPostgres {
             return try Session(cluster.primary().entrance, within: Arena.timeout).value("table treasure")
         }
 
-        @Test("All three wait instead of founding a cluster; a new disk, or none, is a way on for one")
+        @Test("All three wait instead of bootstrapping; a new disk, or none, is a way on for one")
         func stateAndData() throws {
             let cluster = try makeCluster(nodes: 3)
             defer { _ = try? cluster.destroy() }

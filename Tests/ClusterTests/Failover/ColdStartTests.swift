@@ -70,7 +70,7 @@ extension RealPostgres {
                 let batch = try Session(nodes[0].database, within: .seconds(10))
                 try batch.run("create temporary table rows (n int); begin")
                 for n in 0..<80 { try batch.run("savepoint s\(n); insert into rows values (\(n))") }
-                // Who starts from here does not know which transactions to show.
+                // A standby that starts from here does not know which transactions to show.
                 for node in nodes + nodes {
                     try Session(node.database, within: .seconds(10)).run("checkpoint", within: .seconds(60))
                 }

@@ -53,7 +53,7 @@ extension RealPostgres {
                         $0.member(lonely.name)?.reachable == false
                     }, seenBy: [primary], within: Arena.timeout)
                 try cluster.until("some leases have passed") { Moment.current - fault > Arena.lease * 3 }
-                // Its 5432 leads nowhere: who was there is cut, who comes waits.
+                // Its 5432 leads nowhere: open sessions are cut, new ones wait.
                 #expect(throws: SessionError.self) { try client.run("select 1", within: .seconds(10)) }
                 #expect(throws: SessionError.self) { try Session(lonely.entrance, within: .seconds(2)) }
                 try clients.expect("while it is cut off")

@@ -13,7 +13,7 @@ extension RealPostgres {
             try Arena.trial { cluster, trial in
                 let lost = try cluster.primary()
                 try lost.losePower()
-                // Who is called at night types it before he looks.
+                // An operator who is called at night types this before looking.
                 let told = try cluster.others(than: lost)[0].command("failover", within: .seconds(90))
                 #expect(told.status == 0 && told.output.hasSuffix("Failover complete\n"), "\(told)")
                 try cluster.until(.primary(isNot: lost.name), within: Arena.timeout)
@@ -75,7 +75,7 @@ extension RealPostgres {
         }
 
         // rows 2, 14
-        @Test("Without synchronous copies a killed backend or postmaster starts again there: nothing is lost")
+        @Test("Without synchronous standbys a killed backend or postmaster restarts there: nothing is lost")
         func postmasterOnItsOwn() throws {
             try Arena.trial(.off) { cluster, trial in
                 let primary = try cluster.primary()

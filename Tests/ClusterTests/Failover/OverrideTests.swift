@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 extension RealPostgres {
-    @Suite("Going on by a person's word", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    @Suite("An operator's override", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct OverrideTests {
         @Test("Two of three machines are gone for good: the third goes on when told, and takes one back")
         func majorityGone() throws {
@@ -31,7 +31,7 @@ extension RealPostgres {
             try cluster.until("the writers write") { writer.count > 50 }
             let left = try #require(cluster.others(than: primary).first)
             let gone = cluster.others(than: left)
-            // A commit waits for one copy, which need not be the survivor's: what is there by now is safe.
+            // A commit waits for one standby, which need not be the survivor: what is there by now is safe.
             let safe = Moment.current
             let end = try Session(primary.database, within: .seconds(30))
                 .value("select pg_current_wal_insert_lsn()")

@@ -14,7 +14,7 @@ extension RealPostgres {
 
         @Test("The leadership moves to another region under pgbench, and back; nothing is lost")
         func thereAndBack() throws {
-            // Led from ams, commits go on counting copies in scl: the move is over all the same.
+            // Led from ams, commits go on counting standbys in scl: the move is over all the same.
             try trial(["synchronous_regions": "scl"]) { cluster, trial in
                 try PgBench.prepare(try cluster.primary().entrance, scale: 1)
                 let load = try SteadyLoad(through: cluster.entrances, perSecond: 20)
@@ -48,7 +48,7 @@ extension RealPostgres {
                 try node.order("region", "move", "ams", "--dry-run").output
                     .contains("the votes go to pg4, pg5, pg6")
             }
-            // Its checkpoint does not end while the one who makes it stands still.
+            // Its checkpoint does not end while the checkpointer is stopped.
             let session = try Session(primary.database, within: .seconds(10))
             let who = "select pid from pg_stat_activity where backend_type = 'checkpointer'"
             let checkpointer = try #require(try session.value(who).flatMap { Int32($0) })
@@ -186,7 +186,7 @@ extension RealPostgres {
                 #expect(lost.allSatisfy { view.member($0.name)?.voter == false })
                 let kept = try #require(try Files.list(old.dataDirectory + ".diverged").first)
                 #expect(try old.command("events", "--all").output.contains(kept))
-                // Copies elsewhere don't count: what had not got there yet is gone, and nothing else.
+                // Standbys elsewhere don't count: what had not got there yet is gone, and nothing else.
                 try trial.expectLossOnlyAround(fault)
             }
         }
@@ -236,10 +236,10 @@ extension RealPostgres {
             }
         }
 
-        /// What heartbeats, TCP and the other copies of a far region may add to the WAL of one.
+        /// What heartbeats, TCP and the other standbys of a far region may add to the WAL of one.
         private static let mostTraffic = 1.1
 
-        @Test("The log goes to a far region once; a lost relay is replaced, and nobody copies anew")
+        @Test("WAL goes to a far region once; a lost cascading standby is replaced, and none is cloned")
         func relay() throws {
             try trial { cluster, trial in
                 let (home, far) = (Array(cluster.nodes[..<3]), Array(cluster.nodes[3...]))
@@ -277,7 +277,7 @@ extension RealPostgres {
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
                 try Self.write(megabytes: 1, cluster, until: far)
 
-                // Another primary at home: all follow it without a new copy, and then get a relay again.
+                // A new primary at home: all follow it without a clone, then get a cascading standby again.
                 try cluster.until(Self.isRelayed(far), within: Arena.timeout)
                 let old = try cluster.primary()
                 let new = try #require(home.first { $0.name != old.name }).name
@@ -336,7 +336,7 @@ extension RealPostgres {
             }
         }
 
-        /// - Parameter copies: how many count beside the primary's.
+        /// - Parameter copies: how many standbys count for commits.
         private static func isLed(from region: String, copies: Int = 2) -> Condition {
             Condition("the leadership is in \(region), where \(copies) copies count") { view in
                 let here = view.members.filter { $0.region == region }

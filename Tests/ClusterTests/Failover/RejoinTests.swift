@@ -84,7 +84,7 @@ extension RealPostgres {
             }
         }
 
-        /// - Parameter strike: ends the primary, once both standbys have a piece of a record of 200 MB.
+        /// - Parameter inflict: ends the primary, once both standbys have a piece of a record of 200 MB.
         private func amidLongRecord(_ cluster: Cluster, inflict: () throws -> Void) throws {
             let primary = try cluster.primary()
             let endpoint = primary.database
@@ -96,7 +96,7 @@ extension RealPostgres {
                 _ = try? Session(endpoint, within: .seconds(10))
                     .run(long + " from generate_series(1, 50)", within: Arena.timeout)
             }
-            // With more the rest may be there before the strike.
+            // With more the rest may be there before the fault.
             let lag = "select pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn() between 2e7 and 1.2e8"
             try cluster.until("both have a part of it", within: Arena.timeout) {
                 try standbys.allSatisfy { try $0.value(lag, within: Arena.timeout) == "t" }
@@ -142,7 +142,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("Its own WAL is gone: it is copied; the old directory is kept until the copy is valid")
+        @Test("Its own WAL is gone: it is cloned; the old directory is kept until the clone is valid")
         func copied() throws {
             try Arena.trial(.off) { cluster, trial in
                 try makeTablespace(cluster)
@@ -192,7 +192,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("The machine dies in the middle of a copy: it is made once more")
+        @Test("The machine dies in the middle of a clone: it is made once more")
         func tornCopy() throws {
             try Arena.trial(.off) { cluster, trial in
                 let node = cluster.others(than: try cluster.primary())[0]
@@ -205,7 +205,7 @@ extension RealPostgres {
                     waitUntil("a copy is under way", every: .milliseconds(1)) {
                         Files.exists(unfinished + "/backup_label")
                     })
-                // Losing power takes longer than a small copy; a stopped agent finishes nothing meanwhile.
+                // Losing power takes longer than a small clone; a stopped agent finishes nothing meanwhile.
                 try node.signalAgent(SIGSTOP)
                 try node.losePower()
                 #expect(!Files.exists(node.dataDirectory), "it came too late: nothing is torn")

@@ -30,7 +30,7 @@ extension RealPostgres {
             _ = try Session(pair.first.endpoint, within: .seconds(10))
         }
 
-        @Test("A writer measures how long writes were away and finds what was lost", .requiresPostgres)
+        @Test("A writer measures the write downtime and finds what was lost", .requiresPostgres)
         func writerMeasures() throws {
             let pair = try PlainPostgresPair(.replicated, placement: .loopback)
             let writer = Writer(through: [pair.first.endpoint, pair.second.endpoint])
@@ -77,7 +77,7 @@ extension RealPostgres {
             #expect(!both.violations.isEmpty)
         }
 
-        @Test("Reigns that follow each other are no violation, reigns that interleave are")
+        @Test("Primaries that follow each other are no violation, primaries that interleave are")
         func reignsAreJudged() {
             let start = Moment.current
             func at(_ seconds: Int) -> Moment { start + .seconds(seconds) }

@@ -7,7 +7,7 @@ import Testing
 extension RealPostgres {
     @Suite("A cluster is born", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct BootstrapTests {
-        @Test("One node founds a cluster alone, keeps its data over a restart, and ends with 0 on SIGTERM")
+        @Test("One node bootstraps alone, keeps its data over a restart, and ends with 0 on SIGTERM")
         func one() throws {
             let cluster = try Arena.makeCluster(nodes: 1)
             let node = cluster.nodes[0]

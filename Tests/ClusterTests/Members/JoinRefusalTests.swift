@@ -25,7 +25,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("A copy that is made in the middle of a batch with many savepoints follows, and joins after it")
+        @Test("A standby cloned in the middle of a batch with many savepoints follows, and joins after it")
         func cloneDuringBatch() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

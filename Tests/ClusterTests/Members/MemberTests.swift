@@ -49,7 +49,7 @@ extension RealPostgres {
             return rows.count { $0.first??.hasPrefix("matriarch_\(node.name)_") == true }
         }
 
-        @Test("A replica copies anew on demand, from the standby that is offered; the primary is refused")
+        @Test("A replica is cloned on demand, from the standby that is offered; the primary is refused")
         func reinit() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()
@@ -171,7 +171,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("A vote is taken; who has none is lent one to become primary, and is given it for good")
+        @Test("A vote is taken; a member without one is lent one to become primary, and gets it for good")
         func votes() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

@@ -103,7 +103,7 @@ extension RealPostgres {
             return Dictionary(rows.map { ($0[0] ?? "", $0[1] ?? "") }) { $1 }
         }
 
-        /// Who gets in without TLS, and who with a verified certificate.
+        /// Which clients get in without TLS, and which with a verified certificate.
         private func logins(_ node: ClusterNode, port: Int, _ authority: String) throws -> String {
             let users = [("ann", "p"), ("bob", "p"), ("postgres", node.entrance.password)]
             return try users.flatMap { user, password in

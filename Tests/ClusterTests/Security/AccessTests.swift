@@ -15,7 +15,7 @@ extension RealPostgres {
 
             """
 
-        @Test("Rules reach a member that is away and outlast a failover; a bad file changes nothing")
+        @Test("Rules reach a member that is down and outlast a failover; a bad file changes nothing")
         func rules() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

@@ -61,7 +61,7 @@ extension RealPostgres {
             }
         }
 
-        /// Who has grants where nobody is let in keeps all that he has.
+        /// A user with grants in a database that allows no connections keeps everything.
         private func expectNothingHalfDone(
             _ home: ClusterNode, _ operating: Session, droppingUser name: String
         ) throws {

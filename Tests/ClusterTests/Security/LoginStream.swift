@@ -44,7 +44,7 @@ final class LoginStream: Sendable {
         state.withLock { $0.inForce = $0.rules.count - 1 }
     }
 
-    /// Waits until Postgres has decided on a few more logins at each door.
+    /// Waits until Postgres has decided on a few more logins at each endpoint.
     func awaitLogins() {
         let before = state.withLock { $0.decided }
         waitUntil("logins are decided at every door", within: Arena.timeout) {

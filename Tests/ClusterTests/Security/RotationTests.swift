@@ -8,7 +8,7 @@ import Testing
 extension RealPostgres {
     @Suite("Rotation", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct RotationTests {
-        @Test("All three rotations go unnoticed under load, and a member that is away catches up")
+        @Test("All three rotations go unnoticed under load, and a member that is down catches up")
         func underLoad() throws {
             let (cluster, first) = try makeCluster()
             try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in

@@ -29,7 +29,7 @@ extension RealPostgres {
             let primary = try cluster.primary()
             let (near, away) = (cluster.others(than: primary)[0], cluster.others(than: primary)[1])
             let session = try Session(primary.database, within: .seconds(10))
-            // Made while one standby is away.
+            // Made while one standby is down.
             try away.stop()
             for slot in ["app", "gone"] {
                 _ = try session.run("select pg_create_logical_replication_slot('\(slot)', 'test_decoding')")

@@ -48,7 +48,7 @@ enum Arena {
         return made
     }
 
-    /// Ends the shared clusters, for a large one that needs the machine; who wants them next makes them anew.
+    /// Ends the shared clusters, for a large one that needs the machine; the next test makes them anew.
     static func makeRoom() throws {
         while let (_, cluster) = clusters.popFirst() { try cluster.destroy() }
     }
@@ -142,7 +142,7 @@ final class Trial {
 
     init(_ cluster: Cluster) throws {
         self.cluster = cluster
-        // Some hundred writes a second in all, however many doors there are: other clusters share the cores.
+        // Some hundred writes a second in all, however many endpoints: other clusters share the cores.
         writer = Writer(through: cluster.entrances, every: Writer.beat * cluster.nodes.count)
         watch = SingleWriterWatch(at: cluster.databaseEndpoints)
         try Writer.prepare(try cluster.primary().entrance)
@@ -158,13 +158,13 @@ final class Trial {
         watch.stop()
     }
 
-    /// Waits until writes are acknowledged again, through whichever door.
+    /// Waits until writes are acknowledged again, through whichever endpoint.
     func writesGoOn(within limit: Duration = Arena.timeout) throws {
         let before = writer.count
         try cluster.until("writes are acknowledged", within: limit) { writer.count > before + 20 }
     }
 
-    /// Waits until each of the doors has acknowledged a write that was sent from now on.
+    /// Waits until each of the endpoints has acknowledged a write that was sent from now on.
     func writesGoOn(through endpoints: [Endpoint]) throws {
         let now = Moment.current
         try cluster.until("writes go on through \(endpoints.map(\.node))", within: Arena.timeout) {
@@ -179,7 +179,7 @@ final class Trial {
         #expect(!watch.reigns.isEmpty, "the watch saw no writer at all", sourceLocation: sourceLocation)
     }
 
-    /// Nothing acknowledged may be missing: what every planned hand-over and every local restart owes.
+    /// Nothing acknowledged may be missing: what every switchover and every local restart owes.
     func expectNothingLost(sourceLocation: SourceLocation = #_sourceLocation) throws {
         let lost = try writer.lost(readingFrom: try cluster.primary().entrance)
         #expect(lost.isEmpty, "\(lost.count) acknowledged writes are lost", sourceLocation: sourceLocation)

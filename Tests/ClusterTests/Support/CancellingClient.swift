@@ -11,7 +11,7 @@ struct CancellingClient: CustomStringConvertible {
 
     var description: String { "\(manner), padding \(padding)" }
 
-    /// Runs `sql` through one door, and cancels it through another once it waits for `event`.
+    /// Runs `sql` through one endpoint, and cancels it through another once it waits for `event`.
     ///
     /// - Returns: `done`, `error SQLSTATE`, or `closed`; `not cancelled` when it still waits after 15 s.
     func cancel(_ sql: String, waitingFor event: String, at endpoint: Endpoint, through other: Endpoint)

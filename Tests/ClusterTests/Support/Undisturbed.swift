@@ -4,8 +4,8 @@ import Testing
 
 /// The claim that clients notice nothing of a fault, as conditions and not as a time.
 ///
-/// Between its making and `expect()`: no session through the doors was cut, no write through them failed, and
-/// the primary's Postgres lives. A failover, a fence, a restart or a withdrawn route breaks one of
+/// Between its making and `expect()`: no session through the endpoints was cut, no write through them failed,
+/// and the primary's Postgres lives. A failover, a fence, a restart or a withdrawn route breaks one of
 /// these, however quick it is.
 struct Undisturbed {
     private let trial: Trial
@@ -29,7 +29,7 @@ struct Undisturbed {
         failures = endpoints.map(trial.writer.failures)
     }
 
-    /// Waits for more writes through each door, so it also tells that they go on while a fault lasts.
+    /// Waits for more writes through each endpoint, so it also tells that they go on while a fault lasts.
     func expect(_ when: Comment? = nil, sourceLocation: SourceLocation = #_sourceLocation) throws {
         try trial.writesGoOn(through: endpoints)
         #expect(

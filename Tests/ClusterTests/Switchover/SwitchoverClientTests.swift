@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 extension RealPostgres {
-    @Suite("Planned hand-over", .tags(.slow), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    @Suite("Switchover", .tags(.slow), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct SwitchoverClientTests {
         @Test("By command under load: the named node takes over, the old one follows without a clone")
         func byCommand() throws {
@@ -148,7 +148,7 @@ extension RealPostgres {
     }
 }
 
-/// A file in a data directory that a new copy from elsewhere would not have.
+/// A file in a data directory that a new clone from elsewhere would not have.
 struct Marked {
     private let path: String
 

@@ -151,7 +151,7 @@ extension RealPostgres {
             expect(try dryRun(on: node), 1, "the superuser that initdb made: dba")
         }
 
-        @Test("Wrong words are refused, a member that is away is named, and leftovers are removed")
+        @Test("Wrong arguments are refused, a member that is down is named, and leftovers are removed")
         func troubles() throws {
             try Arena.trial(on: try Arena.makeCluster(), once: .counted(2)) { cluster, trial in
                 let primary = try cluster.primary()

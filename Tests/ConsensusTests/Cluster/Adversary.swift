@@ -45,7 +45,7 @@ final class Adversary {
         trace.append("\(TraceText.time(cluster.now)) \(TraceText.line(member.id, happening))")
     }
 
-    /// What a crash just after may turn into a broken word.
+    /// Whether a crash just after this could make a member break a commitment.
     private func isCritical(_ happening: Cluster.Happening) -> Bool {
         guard case .effect(let effect) = happening else { return false }
         switch effect {

@@ -22,7 +22,7 @@ protocol Server: AnyObject {
 
 enum Fate: String {
     case told, waits
-    /// The connection ended without a word.
+    /// The connection ended without a message.
     case unknown
 }
 
@@ -34,12 +34,12 @@ protocol Stage {
 
 /// The vocabulary of `Scripts/*.txt`, the same for both:
 ///
-/// - `found a b c`: a is made and is primary, the others copy and follow it
+/// - `found a b c`: a is made and is primary, the others clone and follow it
 /// - `rule a 1 b,c`, `rule a none`: whom commits wait for; `write a 1`; `fate a 1`: what that client hears in
 ///   the end; `cancel a`
 /// - `freeze b`, `follow b a`, `promote b to=3 [unarmed]`, `checkpoint b`, `rewind a b`
 /// - `stop a`, `kill a`, `start a standby`, `start a primary`
-/// - `look b`, `compare a b`: what it is, what can be read there; who has more of the log
+/// - `look b`, `compare a b`: what it is, what can be read there; which has more WAL
 final class Play {
     private let stage: any Stage
     private var members: [String] = []

@@ -9,7 +9,7 @@ import Supervision
 struct DurabilityChecker: Checker {
     let name = "I5 I13 I24 durability"
     let sights: [Sight] = [.synchronous, .history, .write]
-    /// By branch of the log: up to where clients know it.
+    /// For each branch of the WAL, the LSN up to which clients know it.
     private var known: [LSN?] = []
     /// The last upgrade that was rolled back.
     private var rolledBack: String?
@@ -48,7 +48,7 @@ struct DurabilityChecker: Checker {
 
     private mutating func judge(_ machine: Machine, _ log: Log, _ world: World) -> String? {
         // A machine that stood still while it was promoted may end that late. It acknowledges nothing: its
-        // copies left.
+        // standbys have left.
         let stoodStill = machine.hardware.continuedAt > machine.postgres.promotionBegan
         if world.isLeftBehind(machine) || stoodStill { return nil }
         let missing = known.enumerated().compactMap { branch, end -> Log? in
@@ -78,7 +78,7 @@ struct DurabilityChecker: Checker {
             return "\(machine.id) acknowledges alone, and the document counts on \(rules)"
         }
         for sender in server.senders.sorted(by: { $0.key < $1.key }).map(\.value) {
-            // Until it has sent everything once it lets nobody go, and before that it reads the settings.
+            // A walsender releases no commit until it has caught up, and it reads the settings before that.
             guard sender.isStreaming, case .any(let needed, let names) = sender.rule,
                 names.contains(sender.name)
             else { continue }

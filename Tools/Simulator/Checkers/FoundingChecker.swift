@@ -1,7 +1,7 @@
 import Consensus
 import Supervision
 
-/// I28: a cluster is founded once, and opens one database, which only major upgrades replace.
+/// I28: a cluster is bootstrapped once, and opens one database, which only major upgrades replace.
 struct FoundingChecker: Checker {
     let name = "I28 founding"
     let sights: [Sight] = [.write]

@@ -1,7 +1,7 @@
 import Consensus
 import Supervision
 
-/// I10, I11, I12: a frozen member acknowledges nothing more to an older primary, says truly where its log
+/// I10, I11, I12: a frozen member acknowledges nothing more to an older primary, says truly where its WAL
 /// ends, and calls itself valid only when its data is whole.
 struct FreezeChecker: Checker {
     let name = "I10 I11 I12 freeze"

@@ -14,7 +14,7 @@ struct LeaderChecker: Checker {
             guard case .consensus(.voteAnswer(let answer)) = envelope.body, !answer.isPreVote,
                 answer.refusal == nil
             else { return nil }
-            // Given with a memory that has a hole: nobody may count it.
+            // This vote comes from a state that was rolled back: no candidate may count it.
             if from.isRolledBack, envelope.envelope.life?.began == from.agent.node?.life.began { return nil }
             grants[answer.requestedTerm, default: []].append((from.id, machine.id))
             return nil

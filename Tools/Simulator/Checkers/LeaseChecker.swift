@@ -86,7 +86,7 @@ struct LeaseChecker: Checker {
             return "\(machine.id) arms its guard without a document"
         }
         // A lease that was extended in the step that then proposed other voters rests on those before them:
-        // nobody can act on the new ones before he has heard of them, and so has promised anew.
+        // a member acts on the new voters only after it has heard of them, and so has promised anew.
         if let running, let committed = hard.committed, hard.acceptedVersion > running.announced,
             hard.committedVersion.term == epoch
         {
@@ -98,7 +98,7 @@ struct LeaseChecker: Checker {
             return running?.acknowledged[other.index]
         }
         guard let oldest else { return "\(machine.id) arms its guard without a majority's word" }
-        // A shorter one is acted on before it is committed, with its shorter margin.
+        // A shorter lease is acted on before it is committed, with its shorter margin.
         let acting = document.wantedLeaseMilliseconds.map { min(document.lease, .milliseconds($0)) }
         let latest = oldest + document.lease - Timings(lease: acting ?? document.lease).killMargin
         guard deadline <= latest else {

@@ -49,15 +49,15 @@ struct OrderChecker: Checker {
         return nil
     }
 
-    /// Of the same region, and nobody who streams from the machine itself by the same document.
+    /// Whether the member is a cascading standby of the machine's region that does not stream from it.
     private func isRelay(_ member: MemberID, for machine: Machine, _ document: ClusterDocument) -> Bool {
         document.relays.contains(member) && !document.relays.contains(machine.id)
             && document.member(member)?.region == document.member(machine.id)?.region
             && machine.agent.durable.data.state == .valid
     }
 
-    /// A leader that chooses fetches from a member that is frozen for its very term, under the name of
-    /// nobody's copy.
+    /// A leader that is choosing a primary fetches WAL from a member that is frozen for its very term, under
+    /// a name that counts for no commit.
     private func isPull(_ upstream: Upstream, by machine: Machine, _ node: Node, _ world: World) -> Bool {
         guard node.isLeader, node.frozenTerm == node.term,
             upstream.applicationName.hasPrefix("matriarch-join"),
@@ -75,13 +75,13 @@ struct OrderChecker: Checker {
         guard machine.agent.durable.data.state == state else {
             return "\(machine.id) is \(state) before its record on disk says so"
         }
-        // A copy may be of a standby that is offered for it; both are of the history that is open.
+        // A clone may come from a standby that is offered for it; both are of the open history.
         let isOffered = state == .cloning && document.member(source.member)?.isOfferedForClones == true
         guard document.hasOpenPrimary, document.primary?.timeline == source.timeline,
             document.primary?.member == source.member || isOffered
         else { return "\(machine.id) is \(state) from \(source.member), which is no open primary" }
         let there = machine.postgres.directory
-        // What its own attempt at founding left is nobody's data once another's became the cluster's.
+        // Data left by its own attempt to bootstrap may go once another member's became the cluster's.
         let isLeftover = there?.marker != nil
         let own = [document.systemIdentifier] + (document.upgrade?.systems ?? [])
         guard there == nil || isLeftover || own.contains(there?.systemIdentifier) else {
@@ -90,7 +90,7 @@ struct OrderChecker: Checker {
         return nil
     }
 
-    /// The document's word about where a log left the history, against the truth.
+    /// Checks the document's record of where a member's WAL diverged against the truth.
     private func rewinding(
         _ machine: Machine, _ source: Machine, _ divergence: Divergence, _ world: World
     ) -> String? {

@@ -26,6 +26,6 @@ struct PauseChecker: Checker {
 }
 
 extension ClusterDocument {
-    /// Who wrote last, by the lineages alone.
+    /// The member that was primary last, by the lineages alone.
     fileprivate var lastPrimary: MemberID? { lineages.last { $0.status == .open }?.member }
 }

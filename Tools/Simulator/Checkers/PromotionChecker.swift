@@ -54,13 +54,13 @@ struct PromotionChecker: Checker {
         guard isMajority else { return "\(machine.id) chose itself before a majority was frozen" }
         let mine = machine.postgres.position
         let before = machine.agent.node?.document ?? document
-        // An operator's word skips all but the majority and its freeze.
+        // An operator's override skips all but the majority and its freeze.
         if before.pendingOverride != nil { return nil }
         for answer in answers where document.voters.contains(answer.from) {
             guard case .frozen(let theirs) = answer.answer.verdict, answer.answer.dataState == .valid,
                 document.isFresher(theirs, than: mine), isInHistory(theirs, of: answer.from, before)
             else { continue }
-            // Who can't be promoted gives its data up here within the allowed lag; pulling it comes later.
+            // A member that can't be promoted gives up its data within the allowed lag; pulling comes later.
             let isWithinLag = mine.lsn.behind(theirs.lsn) <= document.maximumLagOnFailover
             if answer.answer.unpromotable != nil, isWithinLag { continue }
             return "\(machine.id) is promoted at \(mine), and \(answer.from) was frozen at \(theirs)"
@@ -76,15 +76,15 @@ struct PromotionChecker: Checker {
         return nil
     }
 
-    /// In quorum mode enough copies must be frozen for every acknowledged write to be among them, or somebody
-    /// has all of the last primary's log.
+    /// In quorum mode enough standbys must be frozen for every acknowledged write to be among them, or one
+    /// member has all of the last primary's WAL.
     private func countCopies(
         _ machine: Machine, _ answers: [Answer], _ before: ClusterDocument, _ world: World
     ) -> String? {
         var copies: [MemberID] = machine.postgres.directory == nil ? [] : [machine.id]
         for answer in answers where answer.answer.dataState == .valid {
             guard case .frozen(let position) = answer.answer.verdict else { continue }
-            // Of a log that left the history it counts up to there, if the promoted one goes that far.
+            // Diverged WAL counts up to its fork, if the promoted member's WAL goes that far.
             let fork = before.divergence(of: position)?.fork.lsn
             let isWithin = fork.map { $0 <= machine.postgres.position.lsn } ?? false
             if isWithin || isInHistory(position, of: answer.from, before) { copies.append(answer.from) }
@@ -125,7 +125,7 @@ struct PromotionChecker: Checker {
 }
 
 extension FreezeAnswer {
-    /// The member has said its last word for the term.
+    /// The member has given its final answer for the term.
     var isFinal: Bool {
         switch verdict {
         case .frozen, .noData, .refused: true

@@ -20,7 +20,7 @@ struct RegisterChecker: Checker {
             guard case .consensus(.append(let append)) = envelope.body, append.term > newestLeader else {
                 return nil
             }
-            // Who was left behind goes on by his own register until he hears of the later one.
+            // A member left behind goes by its own register until it hears of the later generation.
             if Generation(of: append.term) < Generation(of: newestCommitted.term) { return nil }
             newestLeader = append.term
             guard append.version >= newestCommitted else {
@@ -63,7 +63,7 @@ struct RegisterChecker: Checker {
         if let complaint = compare(entry, at: machine) { return complaint }
         guard let entry, entry.version > newestCommitted else { return nil }
         newestCommitted = entry.version
-        // The first document needs no majority: all founders agreed to it before.
+        // The first document needs no majority: all initial members agreed to it before.
         if entry.version.term == 0 { return nil }
         let holds = entry.document.voters.isMajority { voter in
             guard let other = world.machine(voter) else { return false }

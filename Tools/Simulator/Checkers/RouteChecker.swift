@@ -37,8 +37,8 @@ struct RouteChecker: Checker {
         guard let end = replaced[target.id] else {
             return "\(entry.id) connects clients to \(target.id), which never was primary"
         }
-        // The last word of the old primary may have been under way for long, and lain before a process that
-        // stood still; and who was left behind followed another one until it heard so.
+        // The old primary's last message may have been long under way, or have waited for a stopped
+        // process; and a member that was left behind followed another primary until it heard so.
         let heard = max(end, entry.agent.process.continuedAt, generations[entry.id]?.since ?? .zero)
         let limit = world.options.lease * 2 + lateness(world)
         guard world.now - heard > limit else { return nil }

@@ -4,7 +4,7 @@ import Consensus
 /// other is gone.
 ///
 /// Excepted, as the protocol excepts it: machines that were paused, a clock that jumped, and a guard that was
-/// stopped together with its agent. And whom an operator gave up writes until he hears of it: of each
+/// stopped together with its agent. A primary that an operator gave up writes until it hears of it: in each
 /// generation there is one writer.
 struct SingleWriterChecker: Checker {
     let name = "I4 single writer"

@@ -2,7 +2,7 @@ import Consensus
 import Supervision
 
 /// I14, I15: what is written on a standby that somebody promotes waits for a name that nobody bears; and
-/// under the name that acknowledges commits streams only who holds valid data.
+/// only a standby with valid data streams under the name that acknowledges commits.
 struct StandbyChecker: Checker {
     let name = "I14 I15 standbys"
     let sights: [Sight] = [.synchronous, .history]
@@ -18,7 +18,7 @@ struct StandbyChecker: Checker {
             guard let name = machine.postgres.server?.receiver?.name, name.hasPrefix("matriarch:") else {
                 return nil
             }
-            // What is given up for another copy is whole until its Postgres is stopped.
+            // Data that a new clone will replace is intact until its Postgres is stopped.
             if [.valid, .cloning].contains(machine.agent.durable.data.state) { return nil }
             return "\(machine.id) acknowledges commits as \(name), and its data is "
                 + "\(machine.agent.durable.data.state)"

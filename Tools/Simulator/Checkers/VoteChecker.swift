@@ -10,7 +10,7 @@ struct VoteChecker: Checker {
     private var registerAtBoot: [MemberID: (life: Int, instance: Instance, lease: Duration?)] = [:]
     /// The newest term in which each voted.
     private var voted: [MemberID: Term] = [:]
-    /// Who has answered the roll call of each start of an agent.
+    /// The members that have answered the roll call, for each start of an agent.
     private var answered: [BootNonce: Set<MemberID>] = [:]
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
@@ -41,7 +41,7 @@ struct VoteChecker: Checker {
     }
 
     /// The longest lease that a promise forgotten in the crash may have been given for. It was given to a
-    /// leader, whose term was on disk before the answer: who knows of no term has promised nothing.
+    /// leader, whose term was on disk before the answer: a voter that knows of no term has promised nothing.
     private mutating func remember(_ machine: Machine) {
         let hard = machine.agent.durable.hard
         let leases = [hard.accepted, hard.committed].compactMap { $0?.document.lease }
@@ -69,8 +69,8 @@ struct VoteChecker: Checker {
     ) -> String? {
         let now = machine.now
         // A new instance has promised nothing. The one before it lost its vote by a commit of voters who kept
-        // their promises, and among those is one of every lease that counted a promise of its. Who promised
-        // since the boot did so to a leader whose election has proved the same.
+        // their promises, and they include a voter of every lease that counted its promise. A voter that has
+        // promised since the boot did so to a leader whose election has proved the same.
         if candidate != machine.id, machine.agent.promise == nil, let booted = registerAtBoot[machine.id],
             let lease = booted.lease, booted.instance == machine.agent.durable.instance,
             !hasHeardAll(machine),

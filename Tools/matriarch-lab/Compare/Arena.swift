@@ -1,6 +1,6 @@
 import Lab
 
-/// One product's running cluster with its clients, struck by one fault after the other.
+/// One product's running cluster with its clients, put through one fault after the other.
 final class Arena {
     /// For writes to return, and then for full strength.
     static let timeout: Duration = .seconds(120)

@@ -1,6 +1,6 @@
 import Lab
 
-/// Three members of one cluster under somebody's high availability, to be struck by faults.
+/// Three members of one cluster under somebody's high availability, for faults to be injected into.
 protocol Contestant {
     /// The members' own Postgres, no proxy of anybody's between.
     var endpoints: [Endpoint] { get }
