@@ -42,8 +42,9 @@ extension OperationContext {
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
         case .promote(let plan): return try Promote(plan: plan).run(in: self)
-        case .clone(let plan): try verified.cloneFiles.withLock { _ in try Clone(plan: plan).run(in: self) }
-        case .rewind(let plan): try Rewind(plan: plan).run(in: self)
+        case .clone(let plan):
+            try verified.cloneFiles.withLock { _ in try Clone(plan: plan, context: self).run() }
+        case .rewind(let plan): try Rewind(plan: plan, context: self).run()
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
         case .maintainSlots(let care):
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)

@@ -36,6 +36,11 @@ struct OperationContext {
         try instance.openSession(until: Deadline.after(.seconds(5)))
     }
 
+    /// Opens a session as the replication role on the source of a clone or a rewind.
+    func openSession(at source: Upstream) throws(PostgresError) -> Session {
+        try source.session(from: instance, until: Deadline.after(.seconds(15)))
+    }
+
     func note(_ text: String) {
         Log.notice(text)
         tell(.note(text))

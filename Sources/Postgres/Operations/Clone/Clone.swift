@@ -5,13 +5,16 @@ internal import Supervision
 /// Replaces the data directory by a base backup of another member (protocol: Rejoining).
 struct Clone {
     let plan: ClonePlan
+    let context: OperationContext
+
+    private var instance: PostgresInstance { context.instance }
+    private var installer: CloneInstaller { CloneInstaller(context: context) }
+    private var doing: String { "copying \(plan.source.member)" }
 
     /// Room for the WAL that is streamed beside the base backup, and some reserve.
     static let spareBytes: UInt64 = 512 << 20
 
-    func run(in context: OperationContext) throws {
-        let instance = context.instance
-        let doing = "copying \(plan.source.member)"
+    func run() throws {
         try context.requireStopped(doing)
         try DataDirectory.checkReplaceable(instance)
         try ClosedStandby(instance: instance).forget()
@@ -24,51 +27,49 @@ struct Clone {
         // Nobody else may start Postgres in the old directory, or change it, meanwhile.
         if Files.isDirectory(instance.dataDirectory) {
             let lock = try Files.lockDirectory(instance.dataDirectory)
-            try replaceData(doing, in: context)
+            try replaceData()
             withExtendedLifetime(lock) {}
         } else {
-            try replaceData(doing, in: context)
+            try replaceData()
         }
     }
 
-    private func replaceData(_ doing: String, in context: OperationContext) throws {
-        let instance = context.instance
+    private func replaceData() throws {
         try UpgradeFiles(instance: instance).discard()
-        if let programs = plan.programs { try change(to: programs, in: context) }
-        try checkSource(doing, in: context)
+        if let programs = plan.programs { try change(to: programs) }
+        try checkSource()
         let version = try DataDirectory.binaryVersion(instance)
         let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
         try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         try context.cancellation.check(doing)
         // This comes first, because making room may remove the old data.
-        saveDiverged(in: context)
+        saveDiverged()
         try OwnFiles(instance: instance).recoverKept()
         try PreviousData(instance: instance).finishTaking()
-        let isForeign = isForeign(version, in: context)
-        let spaces = try tablespaces(in: context)
-        try checkTablespaces(spaces, version, doing, in: context)
+        let isForeign = isForeign(version)
+        let spaces = try tablespaces()
+        try checkTablespaces(spaces, version)
         if let message = try WALStorage(instance: instance).claim() { context.note(message) }
-        try CloneInstaller(context: context).removeUnfinished(spaces)
+        try installer.removeUnfinished(spaces)
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
         let bytes = try Self.bytes(of: plan.source, with: beside, in: context)
-        try makeRoom(for: bytes, in: parent, version, doing, in: context)
+        try makeRoom(for: bytes, in: parent, version)
         do {
-            try takeBackup(spaces, doing, in: context)
-            try checkBackup(doing, in: context)
-            try fetchLinkedSettings(in: context)
-            try grantGroupAccess(spaces, in: context)
+            try takeBackup(spaces)
+            try checkBackup()
+            try fetchLinkedSettings()
+            try grantGroupAccess(spaces)
         } catch {
-            try CloneInstaller(context: context).removeUnfinished(spaces)
+            try installer.removeUnfinished(spaces)
             throw error
         }
-        try CloneInstaller(context: context).install(spaces, version, isForeign: isForeign)
+        try installer.install(spaces, version, isForeign: isForeign)
     }
 
     /// After a major upgrade or its rollback: sets data of another version aside, and takes the cluster's
     /// programs. The member's own settings stay.
-    private func change(to programs: PostgresPrograms, in context: OperationContext) throws {
-        let instance = context.instance
+    private func change(to programs: PostgresPrograms) throws {
         let (wanted, present) = (String(programs.major), try? DataDirectory.version(instance))
         if present ?? wanted == wanted, try DataDirectory.binaryVersion(instance) == wanted { return }
         let directory = try instance.find(programs)
@@ -84,15 +85,14 @@ struct Clone {
     }
 
     /// Whether the data here is of another system or major version, whose configuration does not count.
-    private func isForeign(_ version: String, in context: OperationContext) -> Bool {
-        guard (try? DataDirectory.version(context.instance)) == version else { return true }
-        return (try? ControlData.read(context.instance).systemIdentifier).map { $0 != plan.systemIdentifier }
+    private func isForeign(_ version: String) -> Bool {
+        guard (try? DataDirectory.version(instance)) == version else { return true }
+        return (try? ControlData.read(instance).systemIdentifier).map { $0 != plan.systemIdentifier }
             ?? false
     }
 
-    private func fetchLinkedSettings(in context: OperationContext) throws {
-        let instance = context.instance
-        let session = try plan.source.session(from: instance, until: Deadline.after(.seconds(15)))
+    private func fetchLinkedSettings() throws {
+        let session = try context.openSession(at: plan.source)
         let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
         guard !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
@@ -101,8 +101,7 @@ struct Clone {
     }
 
     /// A base backup has the permissions of its source, and backup tools here may read as the group.
-    private func grantGroupAccess(_ spaces: [Tablespace], in context: OperationContext) throws {
-        let instance = context.instance
+    private func grantGroupAccess(_ spaces: [Tablespace]) throws {
         guard !DataDirectory.isAbsent(instance), try Files.mode(of: instance.dataDirectory) & 0o040 != 0,
             try Files.mode(of: instance.unfinishedDirectory) & 0o040 == 0
         else { return }
@@ -117,8 +116,8 @@ struct Clone {
     }
 
     /// The source's tablespaces outside its data directory. They are cloned to the same paths here.
-    private func tablespaces(in context: OperationContext) throws -> [Tablespace] {
-        let session = try plan.source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+    private func tablespaces() throws -> [Tablespace] {
+        let session = try context.openSession(at: plan.source)
         let rows = try session.query(
             """
             select oid, pg_tablespace_location(oid) from pg_tablespace
@@ -132,10 +131,7 @@ struct Clone {
 
     /// Existing content of a tablespace is replaced only if this node's current or kept data links to it.
     /// Otherwise it may belong to another Postgres on this machine, or to the source itself.
-    private func checkTablespaces(
-        _ spaces: [Tablespace], _ version: String, _ doing: String, in context: OperationContext
-    ) throws {
-        let instance = context.instance
+    private func checkTablespaces(_ spaces: [Tablespace], _ version: String) throws {
         let directories = [
             instance.dataDirectory, instance.previousDirectory, instance.unfinishedDirectory,
             RewindTarget(instance: instance).path,
@@ -153,14 +149,13 @@ struct Clone {
 
     /// Saves the WAL of the old directory that is not part of the cluster's history. The clone goes on if
     /// this fails: the member is needed, and the old directory stays until the clone is valid.
-    private func saveDiverged(in context: OperationContext) {
-        let instance = context.instance
+    private func saveDiverged() {
         guard plan.divergence != nil || plan.isStray, !DataDirectory.isAbsent(instance) else { return }
         // The WAL was saved before the data was torn.
         if Files.exists(instance.tornMarker) { return }
         do {
             let control = try ControlData.read(instance)
-            guard let divergence = try plan.divergence ?? writtenByHand(control, in: context) else { return }
+            guard let divergence = try plan.divergence ?? writtenByHand(control) else { return }
             let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
             context.note(try store.save(divergence, of: plan.member))
         } catch {
@@ -170,7 +165,7 @@ struct Clone {
 
     /// Returns the whole timeline that a manual promotion began. It returns nil for a primary that was
     /// started on an old timeline, whose own WAL cannot be told from the rest.
-    private func writtenByHand(_ control: ControlData, in context: OperationContext) throws -> Divergence? {
+    private func writtenByHand(_ control: ControlData) throws -> Divergence? {
         guard let branch = context.wal.history(control.timeline)?.branches.last else { return nil }
         let newest =
             try Files.list(context.wal.path)
@@ -183,8 +178,7 @@ struct Clone {
 
     /// Checks the source's system identifier and version. The identifier is checked again in the backup,
     /// because another system's data must never replace ours.
-    private func checkSource(_ doing: String, in context: OperationContext) throws {
-        let instance = context.instance
+    private func checkSource() throws {
         var parameters = plan.source.parameters(from: instance)
         parameters["replication"] = "true"
         let session = try Session.open(parameters, until: Deadline.after(.seconds(15)))
@@ -213,7 +207,7 @@ struct Clone {
     static func bytes(of source: Upstream, with spaces: [Tablespace], in context: OperationContext) throws
         -> UInt64
     {
-        let session = try source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+        let session = try context.openSession(at: source)
         let question = SourceFiles.size(major: session.version.major, tablespaces: spaces.map(\.oid))
         var bytes: UInt64 = 0
         try session.stream(question, until: context.cancellation) { piece in
@@ -225,10 +219,7 @@ struct Clone {
 
     /// The old directory is kept until the clone is valid. Where both do not fit, the old one is removed
     /// first, with a note.
-    private func makeRoom(
-        for bytes: UInt64, in parent: String, _ version: String, _ doing: String, in context: OperationContext
-    ) throws {
-        let instance = context.instance
+    private func makeRoom(for bytes: UInt64, in parent: String, _ version: String) throws {
         let needed = bytes + Self.spareBytes
         let total = try Files.space(at: parent).total
         let needs =
@@ -252,45 +243,42 @@ struct Clone {
             "there is no room for the old data directory beside the clone: the old one is removed first")
         try PreviousData(instance: instance).remove(version: version)
         if try shortage() != nil, !DataDirectory.isAbsent(instance) {
-            try CloneInstaller(context: context).markTorn()
+            try installer.markTorn()
             for directory in [instance.dataDirectory, RewindTarget(instance: instance).path] {
                 try Tablespace.discard(of: directory, staying: nil, version: version)
             }
-            try CloneInstaller(context: context).removeData()
+            try installer.removeData()
         }
         if let error = try shortage() { throw error }
     }
 
-    private func takeBackup(_ spaces: [Tablespace], _ doing: String, in context: OperationContext) throws {
+    private func takeBackup(_ spaces: [Tablespace]) throws {
         let arguments =
             [
-                "-D", context.instance.unfinishedDirectory, "-d",
-                plan.source.connection(from: context.instance),
+                "-D", instance.unfinishedDirectory, "-d", plan.source.connection(from: instance),
                 "--no-password",
                 "-X", "stream",
                 "-c", "fast", "-P", "-l", plan.source.applicationName,
             ] + spaces.flatMap { ["-T", $0.mapping] }
-            + (CloneInstaller(context: context).walStaging.map { ["--waldir", $0] } ?? [])
+            + (installer.walStaging.map { ["--waldir", $0] } ?? [])
         do {
             _ = try TransferProgram(context: context).run(
                 "pg_basebackup", arguments, from: plan.source, doing)
-        } catch let error
-            as PostgresError
-        {
+        } catch let error as PostgresError {
             guard error.message.contains("checksum error occurred") else { throw error }
             context.note(
                 "a page on \(plan.source.member) fails its checksum (the server log there names "
                     + "it): cloning again without verifying checksums"
             )
-            try CloneInstaller(context: context).removeUnfinished(spaces)
+            try installer.removeUnfinished(spaces)
             _ = try TransferProgram(context: context).run(
                 "pg_basebackup", arguments + ["--no-verify-checksums"], from: plan.source, doing)
         }
     }
 
-    private func checkBackup(_ doing: String, in context: OperationContext) throws {
-        let directory = context.instance.unfinishedDirectory
-        let system = try ControlData.read(context.instance, directory: directory).systemIdentifier
+    private func checkBackup() throws {
+        let directory = instance.unfinishedDirectory
+        let system = try ControlData.read(instance, directory: directory).systemIdentifier
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
                 doing, "the base backup has system identifier \(system), not \(plan.systemIdentifier)")

@@ -56,7 +56,7 @@ struct CloneNeeds {
 
     /// A question that the source refuses to answer does not hold the clone up.
     private func lacks() throws -> [Lack] {
-        let session = try plan.source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+        let session = try context.openSession(at: plan.source)
         do {
             let settings = SettingNeeds(plan: plan, instance: context.instance, source: session)
             let catalog = CatalogNeeds(instance: context.instance, source: session)

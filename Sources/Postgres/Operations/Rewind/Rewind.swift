@@ -8,10 +8,13 @@ internal import Supervision
 /// leaves data that only a clone can replace.
 struct Rewind {
     let plan: RewindPlan
+    let context: OperationContext
 
-    func run(in context: OperationContext) throws {
-        let instance = context.instance
-        let doing = "rewinding to \(plan.source.member)"
+    private var instance: PostgresInstance { context.instance }
+    private var target: RewindTarget { RewindTarget(instance: instance) }
+    private var doing: String { "rewinding to \(plan.source.member)" }
+
+    func run() throws {
         try context.requireStopped(doing)
         try ClosedStandby(instance: instance).forget()
         if Files.exists(instance.tornMarker) {
@@ -19,23 +22,22 @@ struct Rewind {
         }
         let lock = try Files.lockDirectory(instance.dataDirectory)
         defer { withExtendedLifetime(lock) {} }
-        let control = try checkTarget(doing, in: context)
-        try checkCheckpoint(doing, in: context)
-        try checkFilesCanBeRead(at: plan.source, doing, in: context)
+        let control = try checkTarget()
+        try checkCheckpoint()
+        try checkSourceFiles()
         let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
         context.note(try store.save(plan.divergence, of: plan.member))
         let fetcher = WALFetcher(
             instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
             systemIdentifier: plan.systemIdentifier,
             segmentBytes: control.segmentBytes)
-        let target = RewindTarget(instance: instance)
         let (begin, source): (LSN, Session)
         do {
-            try dryRun(target, fetcher, doing, in: context)
+            try dryRun(fetcher)
             try OwnFiles(instance: instance).recoverKept()
             try target.prepare(keepingWALBefore: plan.divergence.fork.lsn, segmentBytes: control.segmentBytes)
             begin = try fetcher.position(of: plan.source)
-            source = try plan.source.session(from: instance, until: Deadline.after(.seconds(15)))
+            source = try context.openSession(at: plan.source)
             try context.cancellation.check(doing)
         } catch {
             try target.remove()
@@ -43,9 +45,9 @@ struct Rewind {
         }
         try Files.replaceDurably(instance.tornMarker, [])
         do {
-            try target.lendData { _ = try runRewind(target, from: source, doing, in: context) }
-            try complete(target, fetcher, since: begin, doing, in: context)
-            try becomeStandby(in: context)
+            try target.lendData { _ = try runRewind(from: source) }
+            try complete(fetcher, since: begin)
+            try becomeStandby()
             try target.remove()
             try Files.removeDurably(instance.tornMarker)
         } catch {
@@ -54,11 +56,8 @@ struct Rewind {
     }
 
     /// - Returns: the lines of pg_rewind's output.
-    private func runRewind(
-        _ target: RewindTarget, from source: Session, _ doing: String, in context: OperationContext,
-        isDryRun: Bool = false
-    ) throws -> [String] {
-        try RewindFilter.serving(source, in: context.instance.runtimeDirectory) { filter in
+    private func runRewind(from source: Session, isDryRun: Bool = false) throws -> [String] {
+        try RewindFilter.serving(source, in: instance.runtimeDirectory) { filter in
             let arguments =
                 [
                     "--target-pgdata", target.path, "--source-server", filter, "--no-ensure-shutdown",
@@ -73,8 +72,8 @@ struct Rewind {
     // MARK: before anything is changed
 
     /// pg_rewind relies on the control file, so that file must agree with the document.
-    private func checkTarget(_ doing: String, in context: OperationContext) throws -> ControlData {
-        let control = try ControlData.read(context.instance)
+    private func checkTarget() throws -> ControlData {
+        let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
             throw Impossible(
                 "\(doing): the local data has another system identifier, \(control.systemIdentifier)")
@@ -93,8 +92,8 @@ struct Rewind {
 
     /// Asks the source itself too, because pg_rewind finds nothing to do while the source has no checkpoint
     /// on its timeline.
-    private func checkCheckpoint(_ doing: String, in context: OperationContext) throws {
-        let session = try plan.source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+    private func checkCheckpoint() throws {
+        let session = try context.openSession(at: plan.source)
         let row =
             try session.query(
                 """
@@ -115,10 +114,8 @@ struct Rewind {
     }
 
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
-    private func checkFilesCanBeRead(at source: Upstream, _ doing: String, in context: OperationContext)
-        throws
-    {
-        let session = try source.session(from: context.instance, until: Deadline.after(.seconds(15)))
+    private func checkSourceFiles() throws {
+        let session = try context.openSession(at: plan.source)
         let question = SourceFiles.openingAll(major: session.version.major)
         do { _ = try session.query(question, until: Deadline.after(.seconds(60))) } catch {
             throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")
@@ -128,17 +125,14 @@ struct Rewind {
     /// Runs `pg_rewind --dry-run` and fetches the WAL segments that it misses.
     ///
     /// The dry run is ended early, because it would fetch all that the real run does.
-    private func dryRun(
-        _ target: RewindTarget, _ fetcher: WALFetcher, _ doing: String, in context: OperationContext
-    ) throws {
+    private func dryRun(_ fetcher: WALFetcher) throws {
         let fork = plan.divergence.fork
         for _ in 0..<WALFetcher.limit {
             do {
                 try target.prepareDryRun()
-                let source = try plan.source.session(
-                    from: context.instance, until: Deadline.after(.seconds(15)))
-                let output = try runRewind(target, from: source, doing, in: context, isDryRun: true)
-                return try checkDivergence(output.joined(separator: "\n"), fork, doing)
+                let source = try context.openSession(at: plan.source)
+                let output = try runRewind(from: source, isDryRun: true)
+                return try checkDivergence(output.joined(separator: "\n"), fork)
             } catch let error as PostgresError {
                 guard error.kind == .refused, let name = Self.missingSegment(error.message) else {
                     throw error
@@ -154,7 +148,7 @@ struct Rewind {
     }
 
     /// The document decides where the timelines diverged. If pg_rewind disagrees, it is not run on the data.
-    private func checkDivergence(_ output: String, _ fork: Position, _ doing: String) throws {
+    private func checkDivergence(_ output: String, _ fork: Position) throws {
         let pattern = #/servers diverged at WAL location ([0-9A-F]+\/[0-9A-F]+) on timeline (\d+)/#
         guard let match = output.firstMatch(of: pattern), let lsn = LSN(String(match.1)),
             Timeline(match.2) == fork.timeline, lsn <= fork.lsn, !output.contains("no rewind required")
@@ -171,17 +165,14 @@ struct Rewind {
 
     /// Fetches all WAL from the start of replay to the minimum recovery point, so that the rewound standby
     /// can start and report its position without any other member.
-    private func complete(
-        _ target: RewindTarget, _ fetcher: WALFetcher, since begin: LSN, _ doing: String,
-        in context: OperationContext
-    ) throws {
-        let control = try ControlData.read(context.instance)
+    private func complete(_ fetcher: WALFetcher, since begin: LSN) throws {
+        let control = try ControlData.read(instance)
         guard control.state == .inRecovery, control.minimumRecovery.timeline == plan.source.timeline else {
             throw PostgresError.refused(doing, "pg_rewind did not end on timeline \(plan.source.timeline)")
         }
         // Timeline 1 has no history file. An adopted standby that was promoted is rewound to it.
         let history = context.wal.history(plan.source.timeline)
-        guard let label = try? Files.readText(context.instance.data("backup_label")),
+        guard let label = try? Files.readText(instance.data("backup_label")),
             let match = label.firstMatch(of: #/START WAL LOCATION: ([0-9A-F]+\/[0-9A-F]+)/#),
             let start = LSN(String(match.1)), history != nil || plan.source.timeline == 1
         else {
@@ -204,14 +195,12 @@ struct Rewind {
                 try fetcher.fetch(name)
             }
         }
-        try markAsReceived(before: last, segmentBytes: size, in: context)
+        try markAsReceived(before: last, segmentBytes: size)
     }
 
     /// Marks whole segments as a walreceiver does. Without a mark, Postgres would archive them again after a
     /// promotion.
-    private func markAsReceived(before last: UInt64, segmentBytes: UInt64, in context: OperationContext)
-        throws
-    {
+    private func markAsReceived(before last: UInt64, segmentBytes: UInt64) throws {
         let marks = ArchiveMarks(context.wal)
         for name in try Files.list(context.wal.path)
         where WALNames.segment(name, segmentBytes: segmentBytes).map({ $0.number < last }) == true {
@@ -219,11 +208,11 @@ struct Rewind {
         }
     }
 
-    private func becomeStandby(in context: OperationContext) throws {
+    private func becomeStandby() throws {
         // Whatever happens from here on, this directory cannot start as a primary.
-        try Files.replaceDurably(context.instance.standbySignal, [])
+        try Files.replaceDurably(instance.standbySignal, [])
         // Replication slots hold on to WAL that was given up: pg_rewind has removed them.
-        try SlotFiles(instance: context.instance).discardFetched()
+        try SlotFiles(instance: instance).discardFetched()
         try context.gate.close()
     }
 }
