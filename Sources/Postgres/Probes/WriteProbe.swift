@@ -1,5 +1,4 @@
 public import Platform
-internal import Synchronization
 
 /// Commits a small record each second while this node is the open primary, on a thread and session of its
 /// own: the only proof that clients' writes come to an end too.
@@ -14,16 +13,14 @@ public final class WriteProbe: Sendable {
     /// The probe waits as long as the session lasts, which ends with its backend.
     private static let untilItEnds = Duration.seconds(10 * 365 * 86400)
 
-    private struct State {
-        var isWanted = false
-        var isStopped = false
+    /// `@unchecked Sendable`: only the probe's thread uses it.
+    private final class Kept: @unchecked Sendable {
+        var session: Session?
     }
 
     private let instance: PostgresInstance
     private let publish: @Sendable (Int64?, _ error: String?) -> Void
-    private let state = Mutex(State())
-    /// A push to this queue ends the wait between probes.
-    private let bell: MessageQueue<Bool>
+    private let thread: ProbeThread<Void>
 
     /// - Parameter publish: called on the probe's thread with the `BootClock` time at which a probe that
     ///   passed had begun, or nil when one failed.
@@ -32,46 +29,25 @@ public final class WriteProbe: Sendable {
     {
         self.instance = instance
         self.publish = publish
-        bell = try MessageQueue(capacity: 1)
+        thread = try ProbeThread(every: Self.untilItEnds, whileWanted: Self.interval, ())
     }
 
     /// Starts the thread; called once.
     public func start() throws(SystemError) {
-        try Thread.start(name: "pg-write-probe") { [self] in run() }.detach()
+        let kept = Kept()
+        try thread.start(name: "pg-write-probe") { [self] isWanted, _ in
+            if isWanted { probe(&kept.session) } else { kept.session = nil }
+        }
     }
 
     /// Ends the thread after its current probe.
-    public func stop() {
-        state.withLock { $0.isStopped = true }
-        bell.close()
-    }
+    public func stop() { thread.stop() }
 
-    /// Whether this node is the open primary. From any thread.
-    public func want(_ isWanted: Bool) {
-        let isNew = state.withLock { state in
-            defer { state.isWanted = isWanted }
-            return isWanted != state.isWanted
-        }
-        // If the queue is full, a wake-up is pending already.
-        if isNew { _ = bell.push(true) }
-    }
+    /// Says whether this node is the open primary. Any thread may call this.
+    public func want(_ isWanted: Bool) { thread.want(isWanted) }
 
-    /// Begins the next probe as soon as the one that is under way ends. From any thread.
-    public func hurry() {
-        // If the queue is full, a wake-up is pending already.
-        _ = bell.push(true)
-    }
-
-    private func run() {
-        var session: Session?
-        while true {
-            let (isWanted, isStopped) = state.withLock { ($0.isWanted, $0.isStopped) }
-            if isStopped { return }
-            let next = Deadline.after(isWanted ? Self.interval : Self.untilItEnds)
-            if isWanted { probe(&session) } else { session = nil }
-            _ = bell.takeAll(withinNanoseconds: next - BootClock.now())
-        }
-    }
+    /// Begins the next probe as soon as the one that is under way ends. Any thread may call this.
+    public func hurry() { thread.wake() }
 
     private func probe(_ session: inout Session?) {
         let began = BootClock.now()
