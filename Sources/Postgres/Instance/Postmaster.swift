@@ -28,13 +28,9 @@ public struct GuardEndpoint: Sendable {
         return answer.state
     }
 
-    /// - Returns: whether nothing of Postgres was left by the deadline.
-    func awaitDeath(until deadline: Int64) throws -> Bool {
-        while true {
-            if try state().postmaster == nil { return true }
-            if Deadline.isPast(deadline) { return false }
-            Deadline.pause(.milliseconds(5))
-        }
+    /// Waits until nothing of Postgres is left, or the timeout expires.
+    func awaitDeath(within timeout: Duration) throws {
+        try Deadline.poll(for: timeout, every: .milliseconds(5)) { try state().postmaster == nil }
     }
 }
 

@@ -50,13 +50,10 @@ struct WALFetcher {
     }
 
     func awaitFlush(of source: Upstream, _ position: LSN) throws {
-        let deadline = Deadline.after(Self.timeout)
-        while try self.position(of: source) < position {
-            if Deadline.isPast(deadline) {
-                throw PostgresError(.timedOut, "waiting for \(source.member) to flush \(position)")
-            }
-            Deadline.pause(.milliseconds(50))
+        let isFlushed = try Deadline.poll(for: Self.timeout, every: .milliseconds(50)) {
+            try self.position(of: source) >= position
         }
+        if !isFlushed { throw PostgresError(.timedOut, "waiting for \(source.member) to flush \(position)") }
     }
 
     private func read(_ name: String, from source: Upstream) throws -> [UInt8] {

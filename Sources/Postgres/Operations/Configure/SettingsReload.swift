@@ -46,16 +46,15 @@ struct SettingsReload {
 
     /// Waits until the session that `witness` returns shows this `synchronous_standby_names`.
     func awaitSyncStandbys(_ expected: String, by witness: () throws -> Session) throws {
-        let limit = Deadline.after(Self.reloadTimeout)
-        while true {
-            let syncStandbys = try SyncStandbysInForce(try witness(), until: context.deadline).syncStandbys
-            if syncStandbys == expected { return }
-            if Deadline.isPast(limit) {
-                throw PostgresError.refused(
-                    "configuring Postgres",
-                    "synchronous_standby_names is '\(syncStandbys)' after the reload, not '\(expected)'")
-            }
-            Deadline.pause(.milliseconds(5))
+        var syncStandbys = ""
+        try Deadline.poll(for: Self.reloadTimeout, every: .milliseconds(5)) {
+            syncStandbys = try SyncStandbysInForce(try witness(), until: context.deadline).syncStandbys
+            return syncStandbys == expected
+        }
+        guard syncStandbys == expected else {
+            throw PostgresError.refused(
+                "configuring Postgres",
+                "synchronous_standby_names is '\(syncStandbys)' after the reload, not '\(expected)'")
         }
     }
 

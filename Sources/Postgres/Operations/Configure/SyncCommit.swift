@@ -221,13 +221,12 @@ struct SyncCommit {
 
     /// Returns the walsenders that are still behind when the timeout expires.
     private func sendersBehind(_ session: Session, _ values: [String]) throws -> [[String?]] {
-        let limit = Deadline.after(Self.senderTimeout)
-        while true {
-            let rows = try session.query(SynchronousSettings.sendersBehind, values, until: context.deadline)
-                .cells
-            if rows.isEmpty || Deadline.isPast(limit) { return rows }
-            Deadline.pause(Self.pollInterval)
+        var rows = Session.Rows()
+        try Deadline.poll(for: Self.senderTimeout, every: Self.pollInterval) {
+            rows = try session.query(SynchronousSettings.sendersBehind, values, until: context.deadline)
+            return rows.cells.isEmpty
         }
+        return rows.cells
     }
 
     private static func array(_ names: [String]) -> String {
@@ -309,12 +308,11 @@ struct SyncCommit {
     ///
     /// - Returns: a session that began when all others had been told.
     private func awaitReload(since before: SyncStandbysInForce) throws -> Session {
-        let limit = Deadline.after(Self.statementTimeout)
-        while try SyncStandbysInForce(try context.openSession(), until: context.deadline) == before {
-            guard !Deadline.isPast(limit) else {
-                throw PostgresError.refused(Self.doing, "Postgres does not reload its configuration")
-            }
-            Deadline.pause(Self.pollInterval)
+        let isReloaded = try Deadline.poll(for: Self.statementTimeout, every: Self.pollInterval) {
+            try SyncStandbysInForce(try context.openSession(), until: context.deadline) != before
+        }
+        guard isReloaded else {
+            throw PostgresError.refused(Self.doing, "Postgres does not reload its configuration")
         }
         return try context.openSession()
     }

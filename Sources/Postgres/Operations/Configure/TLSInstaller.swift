@@ -72,19 +72,17 @@ struct TLSInstaller {
     /// - Throws: only if other members depend on the load. A primary must open even if it can't renew.
     func awaitLoad() throws {
         guard Files.exists(files.unloaded) else { return }
-        let limit = Deadline.after(Self.reloadTimeout)
-        while !isServed() {
+        let isLoaded = try Deadline.poll(for: Self.reloadTimeout, every: .milliseconds(20)) {
+            if isServed() { return true }
             try context.cancellation.check("loading certificates")
-            guard Deadline.isPast(limit) else {
-                Deadline.pause(.milliseconds(20))
-                continue
-            }
+            return false
+        }
+        if !isLoaded {
             let problem =
                 "Postgres has not loaded its new TLS files: the server log has the reason before \"SSL "
                 + "configuration was not reloaded\""
             if Files.exists(files.awaited) { throw PostgresError.refused("configuring Postgres", problem) }
             context.note(problem)
-            break
         }
         try remove([files.awaited, files.unloaded])
     }

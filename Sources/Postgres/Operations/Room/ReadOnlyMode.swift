@@ -58,14 +58,11 @@ package struct ReadOnlyMode {
             try session.query("select count(\(what)) \(writers)", [role], until: context.deadline).value
                 ?? "0"
         }
-        let end = Deadline.after(Self.grace)
-        while try count("*") != "0" {
-            guard Deadline.isPast(end) else {
-                Deadline.pause(.milliseconds(20))
-                continue
-            }
-            let ended = try count("pg_terminate_backend(pid)")
-            return context.note("ended \(ended) sessions that went on writing to a disk that is nearly full")
+        let haveFinished = try Deadline.poll(for: Self.grace, every: .milliseconds(20)) {
+            try count("*") == "0"
         }
+        if haveFinished { return }
+        let ended = try count("pg_terminate_backend(pid)")
+        context.note("ended \(ended) sessions that went on writing to a disk that is nearly full")
     }
 }

@@ -75,9 +75,8 @@ struct Follow {
     private func wait(upTo timeout: Duration, in context: OperationContext, until holds: () throws -> Bool)
         rethrows
     {
-        let deadline = Deadline.after(timeout)
-        while try !holds(), !Deadline.isPast(deadline), !context.cancellation.isCancelled {
-            Deadline.pause(.milliseconds(10))
+        try Deadline.poll(for: timeout, every: .milliseconds(10)) {
+            try holds() || context.cancellation.isCancelled
         }
     }
 

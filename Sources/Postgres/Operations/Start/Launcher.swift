@@ -78,7 +78,7 @@ struct Launcher {
         // Reaping may take the guard a moment longer than dying took Postgres.
         let isDead = ProcessTable.entry(pid).map { $0.state == "Z" } ?? true
         if try isDead || context.guardEndpoint.state().postmaster == nil {
-            _ = try context.guardEndpoint.awaitDeath(until: Deadline.after(Shutdown.killTimeout))
+            try context.guardEndpoint.awaitDeath(within: Shutdown.killTimeout)
             throw try TrialStart(context: context).startFailure(arguments, standby: control != nil)
         }
         return false
