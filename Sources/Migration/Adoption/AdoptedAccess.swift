@@ -18,7 +18,7 @@ struct AdoptedAccess {
             if let path = try settings.server.ask("show \(name)_file").value { return path }
             let path =
                 settings.assigned[name + "_file"] ?? "\(settings.server.defaultDirectory)/pg_\(name).conf"
-            return path.hasPrefix("/") ? path : settings.place.old.data(path)
+            return settings.place.old.absolute(path)
         }
         (self.settings, self.terms) = (settings, terms)
         path = try place("hba")
@@ -52,10 +52,8 @@ struct AdoptedAccess {
             var trial = old
             // systemd makes the runtime directory when the agent starts.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
-            switch TrialServer(trial).load(client) {
-            case .loaded: break
-            case .refused(let error): throw error
-            case .unknown(let reason): report.lines.append("Postgres could not try the rules: \(reason)")
+            if let reason = try TrialServer(trial).obstacle(toLoading: client) {
+                report.lines.append("Postgres could not try the rules: \(reason)")
             }
             report.lines += notes(client)
         } catch {

@@ -106,7 +106,7 @@ struct SettingDifferences {
         var values = ["ssl": "on", "ssl_ca_file": files.trusted]
         for (name, usual) in [("ssl_cert_file", "server.crt"), ("ssl_key_file", "server.key")] {
             let own = settings.relocated(name) ?? assigned[name] ?? usual
-            values[name] = !hasOwnCertificate ? files.server : own.hasPrefix("/") ? own : instance.data(own)
+            values[name] = hasOwnCertificate ? instance.absolute(own) : files.server
         }
         return values
     }
@@ -116,8 +116,7 @@ struct SettingDifferences {
         guard let path = assigned["ssl_cert_file"], !path.isEmpty else {
             return OperatorTLS.isTrue(assigned["ssl"]) && Files.exists(old.data("server.crt"))
         }
-        return !path.contains("ssl-cert-snakeoil")
-            && Files.exists(path.hasPrefix("/") ? path : old.data(path))
+        return !path.contains("ssl-cert-snakeoil") && Files.exists(old.absolute(path))
     }
 
     // MARK: what they mean

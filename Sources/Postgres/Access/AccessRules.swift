@@ -154,7 +154,7 @@ package struct AccessRules {
             if Files.exists(pendingMarker(instance)) { try Files.removeDurably(pendingMarker(instance)) }
         }
         let failure = failure(in: try Files.readText(hbaFile(instance)))
-        if context.verified.isNews("access", failure), let failure { context.note(failure) }
+        context.note(failure, ifNewAbout: "access")
     }
 
     // MARK: the text

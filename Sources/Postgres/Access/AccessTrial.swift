@@ -31,11 +31,7 @@ extension PostgresInstance {
             }
             try client.check(on: version)
             let server = TrialServer(self)
-            switch server.load(client) {
-            case .loaded: break
-            case .refused(let error): throw error
-            case .unknown(let reason): return AccessTrial(obstacle: reason)
-            }
+            if let reason = try server.obstacle(toLoading: client) { return AccessTrial(obstacle: reason) }
             if let rule = client.rules.first(where: { $0.kind == .hostssl }),
                 try server.setting("ssl") != "on"
             {

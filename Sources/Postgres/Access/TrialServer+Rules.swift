@@ -21,6 +21,15 @@ extension TrialServer {
         }
     }
 
+    /// - Returns: why the rules could not be tried; nil when they were loaded.
+    package func obstacle(toLoading client: ClientRules) throws(AccessError) -> String? {
+        switch load(client) {
+        case .loaded: return nil
+        case .refused(let error): throw error
+        case .unknown(let reason): return reason
+        }
+    }
+
     private func writeSettings(in directory: String, for client: ClientRules) throws {
         var settings = [("max_connections", "10")]
         // Postgres checks a rule's validator against this setting.

@@ -129,7 +129,7 @@ struct DryStart {
     private var relocated: [SettingLine] {
         var lines = Self.files.compactMap { name, fallback -> SettingLine? in
             let value = values[name] ?? fallback
-            return value.isEmpty ? nil : SettingLine(name, absolute(value))
+            return value.isEmpty ? nil : SettingLine(name, instance.absolute(value))
         }
         if let command = values["ssl_passphrase_command"], !command.isEmpty {
             let place = instance.dataDirectory.shellQuoted.replacing("%", with: "%%")
@@ -144,14 +144,12 @@ struct DryStart {
         return lines + [SettingLine("shared_preload_libraries", list)]
     }
 
-    private func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : instance.data(path) }
-
     /// A trial server takes no huge pages and opens no server log. It tries where that is sure to fail, so
     /// that the error is Postgres' own.
     private var faults: [(String, String)] {
         var settings: [(String, String)] = []
         if needsHugePages, Self.hugeMegabytes == 0 { settings.append(("huge_pages", "on")) }
-        let place = absolute(values["log_directory"] ?? "log")
+        let place = instance.absolute(values["log_directory"] ?? "log")
         // Postgres creates the last part of `log_directory`.
         let holder = Files.directory(of: "\(place)/\(values["log_filename"] ?? "postgresql.log")")
         let needed = holder == place && !Files.exists(place) ? Files.directory(of: place) : holder

@@ -75,11 +75,7 @@ extension PostgresInstance {
             }
             guard let client = try access.map({ try ClientRules($0) }) else { return trial }
             try client.check(on: version)
-            switch server.load(client) {
-            case .loaded: break
-            case .refused(let error): throw error
-            case .unknown(let reason): trial.obstacle = reason
-            }
+            trial.obstacle = try server.obstacle(toLoading: client)
         } catch let error as AccessError {
             trial.refusal = "\(name) can't load \(error). Correct that with `matriarch access set`"
         } catch { trial.obstacle = "\(error)" }

@@ -57,6 +57,8 @@ public struct PostgresInstance: Hashable, Sendable {
     static let applicationName = "matriarchd"
 
     package func data(_ name: String) -> String { dataDirectory + "/" + name }
+    /// Resolves a path as Postgres does: a relative one begins in the data directory.
+    package func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : data(path) }
     package func program(_ name: String) -> String { binDirectory + "/" + name }
 
     package var standbySignal: String { data("standby.signal") }

@@ -32,8 +32,6 @@ extension PostgresInstance {
             try DataDirectory.isAbsent(self) ? checkParent() : DataDirectory.checkKind(self)
             try checkWALDirectory()
             return major
-        } catch let failure as PreflightFailure {
-            throw failure
         } catch {
             throw PreflightFailure(description: "\(error)")
         }
@@ -44,10 +42,7 @@ extension PostgresInstance {
     ///
     /// - Throws: with the release that would do.
     public func checkWaitingCommits() throws(PreflightFailure) {
-        let text: String
-        do { text = try run("postgres", ["--version"], limit: 10) } catch {
-            throw PreflightFailure(description: "\(error)")
-        }
+        let text = try requiring { try run("postgres", ["--version"], limit: 10) }
         if let refusal = Self.refusal(toRelease: text) { throw refusal }
     }
 
@@ -76,23 +71,22 @@ extension PostgresInstance {
     /// because it works until it has to be cloned anew.
     public func checkDataDirectoryPath() throws(PreflightFailure) {
         guard DataDirectory.isAbsent(self) else { return }
-        do { try DataDirectory.checkReplaceable(self) } catch {
-            throw PreflightFailure(description: error.description)
-        }
+        try requiring { try DataDirectory.checkReplaceable(self) }
     }
 
     /// Refuses a `wal_directory` that can't be used, as far as this user can tell.
     public func checkWALDirectory() throws(PreflightFailure) {
-        do { try WALStorage(instance: self).check() } catch {
-            throw PreflightFailure(description: "\(error)")
-        }
+        try requiring { try WALStorage(instance: self).check() }
     }
 
     /// Puts pg_wal back where a crash took it away in the middle of a move to `wal_directory`.
     public func finishMovingWAL() throws(PreflightFailure) {
-        do { try WALStorage(instance: self).finishSwitch() } catch {
-            throw PreflightFailure(description: "\(error)")
-        }
+        try requiring { try WALStorage(instance: self).finishSwitch() }
+    }
+
+    /// Runs a step whose error keeps the agent from starting.
+    private func requiring<Value>(_ step: () throws -> Value) throws(PreflightFailure) -> Value {
+        do { return try step() } catch { throw PreflightFailure(description: "\(error)") }
     }
 
     /// A clone is built beside the data directory and then renamed to it.

@@ -46,6 +46,11 @@ struct OperationContext {
         tell(.note(text))
     }
 
+    /// Notes a text unless it was the last one under this topic. Nil means that there is nothing to report.
+    func note(_ text: String?, ifNewAbout topic: String) {
+        if verified.isNews(topic, text), let text { note(text) }
+    }
+
     func acceptsSessions() -> Bool {
         (try? instance.openSession(until: Deadline.after(.seconds(1)))) != nil
     }

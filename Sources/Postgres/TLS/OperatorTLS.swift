@@ -71,7 +71,7 @@ package struct OperatorTLS {
 
     private func path(_ name: String) -> String? {
         guard let value = values[name], !value.isEmpty else { return nil }
-        return value.hasPrefix("/") ? value : instance.data(value)
+        return instance.absolute(value)
     }
 
     private var keyFile: String { path("ssl_key_file") ?? instance.data("server.key") }

@@ -22,7 +22,7 @@ struct WALStorage {
     /// Where pg_wal leads now; nil when it is an ordinary directory.
     var present: String? {
         guard let target = Files.target(of: link) else { return Files.isMountPoint(link) ? link : nil }
-        return target.hasPrefix("/") ? target : instance.data(target)
+        return instance.absolute(target)
     }
 
     /// Where a clone puts its WAL; nil for the data directory.

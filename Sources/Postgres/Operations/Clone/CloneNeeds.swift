@@ -31,7 +31,7 @@ struct CloneNeeds {
             if vital.isEmpty {
                 if told != nil { context.tell(.progress("nothing is missing any more")) }
                 let text = lacks.isEmpty ? nil : "the clone goes ahead, but this machine lacks \(list(lacks))"
-                if context.verified.isNews("clone", text), let text { context.note(text) }
+                context.note(text, ifNewAbout: "clone")
                 return
             }
             let text = ClonePlan.waiting + list(vital)

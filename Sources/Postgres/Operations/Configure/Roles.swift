@@ -57,7 +57,7 @@ struct Roles {
                 "clones and rewinds may fail, since \(credentials.replicationRole) lacks a "
                 + "privilege: \(error)"
         }
-        if context.verified.isNews("rights", failure), let failure { context.note(failure) }
+        context.note(failure, ifNewAbout: "rights")
         try bringReplicationPassword(session, credentials)
     }
 
@@ -137,7 +137,7 @@ struct Roles {
         guard isWrong else { return }
         // Clients with other roles need not wait until somebody has repaired this.
         let failure = "the password of \(credentials.replicationRole) was set but doesn't work"
-        if context.verified.isNews("passwords", failure) { context.note(failure) }
+        context.note(failure, ifNewAbout: "passwords")
     }
 
     /// - Returns: whether anything had to be changed.

@@ -39,7 +39,7 @@ struct TLSInstaller {
         try ClientTLS(instance).install(security.keys, role: configuration.credentials.replicationRole)
         let plan = try TLSPlan(security.tls, own, instance, isRunning: session != nil)
         let failure = plan.failures.isEmpty ? nil : plan.failures.joined(separator: "; ")
-        if context.verified.isNews("certificates", failure), let failure { context.note(failure) }
+        context.note(failure, ifNewAbout: "certificates")
 
         let authority = ClusterAuthority(security.keys)
         let names =

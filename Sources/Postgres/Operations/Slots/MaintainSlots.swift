@@ -43,6 +43,6 @@ struct MaintainSlots {
         do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {
             warning = "WAL that is not archived yet can't be kept on this member: \(error)"
         }
-        if slot.context.verified.isNews(ArchiveSlot.name, warning), let warning { slot.context.note(warning) }
+        slot.context.note(warning, ifNewAbout: ArchiveSlot.name)
     }
 }

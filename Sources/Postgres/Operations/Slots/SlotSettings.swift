@@ -39,7 +39,7 @@ struct SlotSettings {
                     "\(Self.standbySlots) is set to '\(requested)'; in force on this primary is '\(value)'")
             }
         } catch { failure = "the settings of replication slots cannot be adapted: \(error)" }
-        if context.verified.isNews("slot settings", failure), let failure { context.note(failure) }
+        context.note(failure, ifNewAbout: "slot settings")
     }
 
     /// Turns the feedback off and on again, which makes the primary forget this standby's `catalog_xmin`.

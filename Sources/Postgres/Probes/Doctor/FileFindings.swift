@@ -34,47 +34,42 @@ private struct FileInspection {
     private static let mostNames = 10_000
 
     var paths: [Finding] {
-        var found: [(problem: String, remedy: String)] = []
+        var found: [Finding] = []
+        func warn(_ problem: String, _ remedy: String) {
+            found.append(Finding(.warning, "files", problem, remedy: remedy))
+        }
         let (parent, storage) = (Files.directory(of: instance.dataDirectory), WALStorage(instance: instance))
         if access(parent, W_OK | X_OK) != 0 {
-            found.append(
-                (
-                    "a rewind or a clone of this node would fail: it can't write in \(parent)",
-                    "chown \(OwnUser.name) \(Self.quoted(parent))"
-                ))
+            warn(
+                "a rewind or a clone of this node would fail: it can't write in \(parent)",
+                "chown \(OwnUser.name) \(Self.quoted(parent))")
         }
         do {
             try storage.check()
             if storage.isMoveDue {
-                found.append(
-                    (
-                        "the WAL is not in wal_directory: `matriarch events` says why",
-                        "fix that, then: matriarch restart"
-                    ))
+                warn(
+                    "the WAL is not in wal_directory: `matriarch events` says why",
+                    "fix that, then: matriarch restart")
             }
         } catch {
             let refusal = error as? PostgresError
-            found.append((refusal?.doing ?? "\(error)", refusal?.message ?? "check wal_directory"))
+            warn(refusal?.doing ?? "\(error)", refusal?.message ?? "check wal_directory")
         }
         let base = instance.data("base")
         if !Tablespace(oid: "", path: base).sharesDisk(with: instance.dataDirectory)
             || Files.isMountPoint(base)
         {
-            found.append(
-                (
-                    "\(base) is on a disk of its own: a rewind or a clone needs room for it in \(parent)",
-                    "put the whole data directory on that disk, or use a tablespace"
-                ))
+            warn(
+                "\(base) is on a disk of its own: a rewind or a clone needs room for it in \(parent)",
+                "put the whole data directory on that disk, or use a tablespace")
         }
         for space in Tablespace.linked(from: instance.dataDirectory)
         where space.path.utf8.count > Self.longestPath {
-            found.append(
-                (
-                    "a clone from this node would fail: the path of tablespace \(space.path) is too long",
-                    "use a path of at most \(Self.longestPath) bytes"
-                ))
+            warn(
+                "a clone from this node would fail: the path of tablespace \(space.path) is too long",
+                "use a path of at most \(Self.longestPath) bytes")
         }
-        return found.map { Finding(.warning, "files", $0.problem, remedy: $0.remedy) }
+        return found
     }
 
     /// pg_basebackup reads all files of its source but links, sockets, FIFOs and what it leaves out.

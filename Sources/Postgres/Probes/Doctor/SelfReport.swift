@@ -119,7 +119,7 @@ extension PostgresInstance {
         guard let session = try? openSession(until: deadline),
             let name = try? session.query(statement, until: deadline).cells.first?[0]
         else { return nil }
-        return name.hasPrefix("/") ? name : data(name)
+        return absolute(name)
     }
 
     /// Collects the findings of the local Postgres. This call waits and must not run on the control thread.

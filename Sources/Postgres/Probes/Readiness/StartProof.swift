@@ -99,7 +99,7 @@ struct StartProof {
         let named = settings.filter {
             $0.name.hasPrefix("ssl_") && ($0.name.hasSuffix("_file") || $0.name.hasSuffix("_dir"))
         }
-        .map(\.value).filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? $0 : instance.data($0) }
+        .map(\.value).filter { !$0.isEmpty }.map(instance.absolute)
         let usual = ["postgresql.conf", "postgresql.auto.conf", ClusterSettingsFile.name].map(instance.data)
             .filter(Files.exists)
         return sources + directories + named + usual
