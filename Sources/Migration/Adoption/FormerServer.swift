@@ -27,11 +27,8 @@ struct FormerServer {
     init(_ old: PostgresInstance, password: String?) throws {
         self.old = old
         postmaster = Postmaster.find(old)
-        if Files.exists(old.data("postmaster.opts")) {
-            try read(
-                String(
-                    decoding: try Files.readAll(old.data("postmaster.opts"), limit: 1 << 20), as: UTF8.self))
-        }
+        let path = old.data("postmaster.opts")
+        if Files.exists(path) { try read(try Files.readText(path)) }
         // That was an agent's start, before the data was released.
         if options.contains(where: { $0.value.hasSuffix("/matriarch_hba.conf") }) { options = [] }
         if postmaster != nil { session = logIn(password) }

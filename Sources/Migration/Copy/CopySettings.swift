@@ -101,8 +101,7 @@ package struct CopySettings {
 
     private func lines(of path: String) throws(SystemError) -> [String] {
         guard Files.exists(path) else { return [] }
-        return String(decoding: try Files.readAll(path, limit: 16 << 20), as: UTF8.self)
-            .split(whereSeparator: \.isNewline).map(String.init)
+        return try Files.readText(path, limit: 16 << 20).split(whereSeparator: \.isNewline).map(String.init)
     }
 
     /// The keys that a file sets, but for those that say that nothing is archived.

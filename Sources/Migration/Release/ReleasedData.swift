@@ -92,11 +92,7 @@ public struct ReleasedData {
 
     private func dropSlots() throws {
         for slot in try ReleasedFiles.unusedSlots(of: member) {
-            // Postgres removes a directory of this name if this run gets no further.
-            let path = instance.data("pg_replslot/\(slot.name)")
-            try Files.removeTree(path + ".tmp")
-            try Files.renameDurably(path, to: path + ".tmp")
-            try Files.removeTree(path + ".tmp")
+            try FormerSlots(instance: instance).remove(slot.name)
         }
     }
 

@@ -43,8 +43,8 @@ struct ReleasedFiles {
         }
         notes.append(
             "A superuser without a password, as \(OwnUser.name) or root: psql -h "
-                + "\(member.socketDirectory.asShellWord) -p \(member.port) "
-                + "-U \(access.localRole.asShellWord) postgres")
+                + "\(member.socketDirectory.shellWord) -p \(member.port) "
+                + "-U \(access.localRole.shellWord) postgres")
     }
 
     /// A standby's settings. They go where `pg_basebackup -R` puts them, and Patroni looks for them.
@@ -110,13 +110,8 @@ struct ReleasedFiles {
             "WAL still goes to the backup repository, by \(tool.settingsFile). If you move the data "
                 + "directory, change pg1-path there, or pg_wal fills",
             "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
-                + "\(tool.program.asShellWord) --config=\(tool.settingsFile.asShellWord) "
+                + "\(tool.program.shellWord) --config=\(tool.settingsFile.shellWord) "
                 + "--stanza=\(tool.stanza) backup",
         ]
     }
-}
-
-extension String {
-    /// The string as one word of a command that an operator is to type.
-    fileprivate var asShellWord: String { self.shellWord }
 }

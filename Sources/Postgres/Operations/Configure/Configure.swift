@@ -48,10 +48,9 @@ struct Configure {
         tryToBringSlots(session, configuration.slots, in: context)
         let kept = try KeptPasswords(configuration.credentials, session, until: context.deadline)
         if !context.verified.holds(kept) {
-            // The passwords are tried now, while no client waits. Only the primary can correct wrong ones.
-            var isProven = false
-            let wrong = Roles(context: context).wrongPasswords(configuration.credentials, isProven: &isProven)
-            if wrong.isEmpty, isProven { context.verified.note(kept) }
+            // The password is tried now, while no client waits. Only the primary can correct a wrong one.
+            let isAccepted = Roles(context: context).acceptsReplicationPassword(configuration.credentials)
+            if isAccepted == true { context.verified.note(kept) }
         }
         return .done
     }

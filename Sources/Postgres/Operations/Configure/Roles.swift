@@ -121,9 +121,9 @@ struct Roles {
     private func bringReplicationPassword(_ session: Session, _ credentials: Credentials) throws {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
-        var isProven = false
-        for (role, password) in wrongPasswords(credentials, isProven: &isProven) {
-            let verifier = try session.verifier(of: password, for: role)
+        let role = credentials.replicationRole
+        if acceptsReplicationPassword(credentials) == false {
+            let verifier = try session.verifier(of: credentials.replicationPassword, for: role)
             try alter(session, "alter role %I password %L", [role, verifier])
             if context.verified.hasWorked(found) {
                 context.note(
@@ -132,9 +132,9 @@ struct Roles {
         }
         // The verifier is read before the password is tried, so that a later change is seen the next time.
         let kept = try KeptPasswords(credentials, session, until: context.deadline)
-        let isWrong = !wrongPasswords(credentials, isProven: &isProven).isEmpty
-        if isProven, !isWrong { context.verified.note(kept) }
-        guard isWrong else { return }
+        let isAccepted = acceptsReplicationPassword(credentials)
+        if isAccepted == true { context.verified.note(kept) }
+        guard isAccepted == false else { return }
         // Clients with other roles need not wait until somebody has repaired this.
         let failure = "the password of \(credentials.replicationRole) was set but doesn't work"
         context.note(failure, ifNewAbout: "passwords")
@@ -189,23 +189,14 @@ struct Roles {
         _ = try session.command(statement ?? "", until: context.deadline)
     }
 
-    /// Returns the replication role if its password is refused. It is tried, because nothing else proves it.
+    /// Tries the replication role's password, because nothing else proves it.
     ///
-    /// - Parameter isProven: whether the answer is certain; a full server leaves it open.
-    func wrongPasswords(
-        _ credentials: Credentials, isProven: inout Bool
-    ) -> [(role: String, password: String)] {
-        let answer = letsIn(credentials.replicationRole, credentials.replicationPassword)
-        isProven = answer != nil
-        return answer == false ? [(credentials.replicationRole, credentials.replicationPassword)] : []
-    }
-
-    /// Returns nil when the login failed for another reason than the password.
-    private func letsIn(_ role: String, _ password: String) -> Bool? {
+    /// - Returns: nil when the login failed for another reason, such as a full server.
+    func acceptsReplicationPassword(_ credentials: Credentials) -> Bool? {
         var parameters = instance.localParameters
         parameters["options"] = SessionOptions.unprivileged(on: instance.version)
-        parameters["user"] = role
-        parameters["password"] = password
+        parameters["user"] = credentials.replicationRole
+        parameters["password"] = credentials.replicationPassword
         do throws(PostgresError) {
             _ = try instance.openSession(with: parameters, until: context.deadline)
             return true

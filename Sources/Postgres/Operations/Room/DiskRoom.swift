@@ -14,9 +14,7 @@ public struct DiskRoom: Sendable {
     ///   - limit: the cluster's `disk_read_only_at`.
     ///   - reserve: what the copy leaves to the member's Postgres, if they share the disk.
     public init(at path: String, beside member: PostgresInstance, limit: Int?, keeping reserve: UInt64 = 0) {
-        let own = [member.dataDirectory, member.data("pg_wal")]
-        let places = own + Tablespace.linked(from: member.dataDirectory).map(\.path)
-        isShared = places.compactMap(Self.device).contains { $0 == Self.device(of: path) }
+        isShared = member.dataPaths.compactMap(Self.device).contains { $0 == Self.device(of: path) }
         (self.path, self.limit, self.reserve) = (path, isShared ? limit : nil, isShared ? reserve : 0)
     }
 
