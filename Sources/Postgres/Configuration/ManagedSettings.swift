@@ -168,7 +168,7 @@ package struct ManagedSettings {
     }
 
     /// A quarter of the free space rounded down to a power of two, between 1 and 64 GB, so that a standby
-    /// that stays away can't fill the disk and the value seldom changes.
+    /// that stays down can't fill the disk and the value seldom changes.
     ///
     /// A full disk may lack that gigabyte. Slots then get the WAL that is there, and half of the free space.
     private func slotLimitMegabytes(isDiskFull: Bool) throws -> UInt64 {

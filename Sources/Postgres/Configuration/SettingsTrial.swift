@@ -82,7 +82,7 @@ extension PostgresInstance {
         return trial
     }
 
-    /// A fault that the member has without the change too is no objection: it would block other repairs.
+    /// A fault that the member has without the change too is no reason to refuse: that would block repairs.
     private func refusal(to change: DryStart.Change, by server: TrialServer) throws -> String? {
         let start = DryStart(server, after: change)
         if let failure = try start.failure() {

@@ -126,7 +126,7 @@ struct CatalogArchive {
 
     /// Builds the new data directory. The old one is only read.
     ///
-    /// - Parameter fetch: brings the parcel's file of this name to `files.parcel`.
+    /// - Parameter fetch: brings the archive's file of this name to `files.catalogArchive`.
     func unpack(on control: ControlData, fetch: (String) throws -> Void) throws {
         try Files.makeDirectory(files.catalogArchive)
         try Files.makeDirectory(files.newData, mode: Files.mode(of: instance.dataDirectory))

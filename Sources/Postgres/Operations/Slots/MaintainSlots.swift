@@ -37,7 +37,7 @@ struct MaintainSlots {
         if let failure { throw failure }
     }
 
-    /// The other slots are tended also when none is free for the hold.
+    /// The other slots are maintained even when none is free for the hold.
     private func maintain(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
         var warning: String?
         do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {

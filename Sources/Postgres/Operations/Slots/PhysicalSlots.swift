@@ -67,7 +67,7 @@ struct PhysicalSlots {
         do throws(PostgresError) {
             begin = try session.query(hold, [probe], until: context.deadline).value.flatMap { LSN($0) }
         } catch {
-            // No slot is free. This slot keeps its `xmin`, and the other slots are still tended.
+            // No slot is free. This slot keeps its `xmin`, and the other slots are still maintained.
             guard case .server = error.kind else { throw error }
             return false
         }

@@ -58,8 +58,9 @@ struct SlotSettings {
 
     /// The value of `synchronized_standby_slots` that does here what `requested` is meant to do.
     ///
-    /// A slot that does not exist, or whose member is away, would block consumers. A member keeps no slot for
-    /// itself: a list that names it was written for another primary, and stands for all that may lead.
+    /// A slot that does not exist, or whose member is unreachable, would block consumers. A member keeps no
+    /// slot for itself: a list that names it was written for another primary, and stands for all that may
+    /// lead.
     static func awaited(_ requested: String, present: [String], standbys: [SlotCare.Standby]?) -> String {
         let named = requested.lowercased().split { $0 == "," || $0 == "\"" || $0.isWhitespace }.map(
             String.init)
