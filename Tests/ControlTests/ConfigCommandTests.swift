@@ -48,7 +48,7 @@ import Testing
             throw UsageError(description: "it is no command")
         }
         let code = withExtendedLifetime(agent) {
-            ConfigCommand(Conversation(socketPath: agent.path, invocation: invocation)).change()
+            ConfigCommand(conversation: Conversation(socketPath: agent.path, invocation: invocation)).change()
         }
         return (code, asked.withLock { $0 })
     }

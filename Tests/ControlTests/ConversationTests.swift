@@ -43,7 +43,7 @@ import Testing
     /// How the command ends.
     private func end(
         _ words: [String], _ reports: [StatusReport], _ codes: [ExitCode] = [],
-        _ run: (Conversation) -> ExitCode = { FailoverCommand($0).run() }
+        _ run: (Conversation) -> ExitCode = { FailoverCommand(conversation: $0).run() }
     ) throws -> ExitCode {
         let play = Play(reports, codes)
         let agent = try TestAgent { server, id, entry, _, _ in play.answer(server, id, entry.name) }
@@ -84,7 +84,7 @@ import Testing
 
     @Test func withoutAStatusACommandEndsAsTheStatusDoes() throws {
         #expect(try end(["failover"], []) == .tryAgain)
-        let code = try end(["restart", "--rolling"], []) { RestartCommand($0).run() }
+        let code = try end(["restart", "--rolling"], []) { RestartCommand(conversation: $0).run() }
         #expect(code == .tryAgain)
     }
 
@@ -94,9 +94,9 @@ import Testing
             server.finish(id, .done)
         }
         let codes = [
-            try end(["member", "list"], agent) { MemberListCommand($0).run() },
-            try end(["explain"], agent) { ExplainCommand($0).run() },
-            try end(["failover"], agent) { FailoverCommand($0).run() },
+            try end(["member", "list"], agent) { MemberListCommand(conversation: $0).run() },
+            try end(["explain"], agent) { ExplainCommand(conversation: $0).run() },
+            try end(["failover"], agent) { FailoverCommand(conversation: $0).run() },
         ]
         #expect(codes == [.refused, .refused, .refused])
     }

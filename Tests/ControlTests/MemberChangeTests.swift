@@ -34,7 +34,8 @@ import Testing
         guard case .run(let invocation) = try ArgumentParser.parse(words) else {
             throw UsageError(description: "\(words) is no command")
         }
-        var change = MemberChangeCommand(Conversation(socketPath: agent.path, invocation: invocation))
+        var change = MemberChangeCommand(
+            conversation: Conversation(socketPath: agent.path, invocation: invocation))
         change.terminal = typed.map { line in { line } }
         let code = withExtendedLifetime(agent) {
             command == "remove" ? change.remove() : change.demoteVoter()

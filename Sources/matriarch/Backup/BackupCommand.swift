@@ -1,15 +1,11 @@
 import Backup
-import Config
 import Control
 import Platform
 import Postgres
 
 /// `matriarch backup create` and `matriarch backup list`.
-struct BackupCommand {
+struct BackupCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
-
-    private var invocation: Invocation { conversation.invocation }
 
     func run() -> ExitCode { invocation.entry.id == .backupList ? list() : create() }
 

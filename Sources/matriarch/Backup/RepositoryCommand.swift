@@ -7,7 +7,7 @@ import Postgres
 import Supervision
 
 /// `matriarch backup configure`.
-struct RepositoryCommand {
+struct RepositoryCommand: Subcommand {
     private typealias Problem = RepositoryArguments.Problem
 
     /// The agent bounds each step of its work, and this is more than all of them between two lines.
@@ -15,9 +15,6 @@ struct RepositoryCommand {
     private static let mostDays = 3650
 
     let conversation: Conversation
-    let configuration: Configuration
-
-    private var invocation: Invocation { conversation.invocation }
 
     func run() -> ExitCode {
         var arguments = invocation.arguments.filter { ["off", "dry-run", "yes"].contains($0.key) }

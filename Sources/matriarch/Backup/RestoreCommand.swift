@@ -8,7 +8,7 @@ import Postgres
 import Supervision
 
 /// `matriarch restore`. It works in its own process, and asks the agent only for the source.
-struct RestoreCommand {
+struct RestoreCommand: Subcommand {
     /// What `--json` prints.
     private struct Receipt: Encodable {
         let backup: String
@@ -30,24 +30,16 @@ struct RestoreCommand {
         }
     }
 
-    private struct Refusal: Error {
-        let code: ExitCode
-        let reason: String
-    }
+    private typealias Problem = RepositoryArguments.Problem
 
     let conversation: Conversation
     let configuration: Configuration
 
     func run() -> ExitCode {
         do {
-            try restore(try RestoreRequest(conversation.invocation))
+            try restore(try RestoreRequest(invocation))
             return .done
-        } catch {
-            let refusal = error as? Refusal
-            return fail(
-                refusal?.code ?? (error as? RestoreRequest.Problem)?.code ?? .refused,
-                "\(refusal?.reason ?? "\(error)")")
-        }
+        } catch { return fail((error as? Problem)?.code ?? .refused, "\(error)") }
     }
 
     private var instance: PostgresInstance {
@@ -131,10 +123,9 @@ struct RestoreCommand {
             try RestoreDestination(directory).checkEmpty()
         }
         guard configuration.bootstrapExpect == 1 else {
-            throw Refusal(
-                code: .configuration,
-                reason:
-                    "one node begins the new cluster, and the others join it: set bootstrap_expect = 1 here")
+            let advice =
+                "one node begins the new cluster, and the others join it: set bootstrap_expect = 1 here"
+            throw Problem(description: advice, code: .configuration)
         }
     }
 
@@ -143,7 +134,7 @@ struct RestoreCommand {
         let reply = conversation.ask(as: RestoreSource.self, silence: .seconds(90))
         guard let source = reply.value else {
             let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
-            throw Refusal(code: reply.code, reason: (reply.failure ?? reply.code.meaning) + advice)
+            throw Problem(description: (reply.failure ?? reply.code.meaning) + advice, code: reply.code)
         }
         if let why = source.whyNoMark ?? source.mark?.failure {
             Transcript.complain("warning: \(why); only what the archive has already can be restored\n")
@@ -193,7 +184,7 @@ struct RestoreCommand {
         do {
             chosen = try source.plan(
                 to: request.target, major: request.major,
-                programsIn: conversation.invocation["bin-directory"], by: tool,
+                programsIn: invocation["bin-directory"], by: tool,
                 isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
             throw request.repository.map(error.explained) ?? error
@@ -211,7 +202,7 @@ struct RestoreCommand {
         var receipt = Receipt(
             backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
             directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
-            isDryRun: conversation.invocation.has("dry-run"))
+            isDryRun: invocation.has("dry-run"))
         conversation.tell(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
                 + "(\(BackupText.size(plan.bytes))) "
@@ -232,8 +223,7 @@ struct RestoreCommand {
                     ?? adopt(destination.path, by: chosen.tool.instance)
             }
         }
-        if conversation.invocation.wantsJSON { StandardOutput.write(jsonOf: receipt) }
-        receipt.lines.forEach(conversation.tell)
+        succeed(receipt, lines: receipt.lines)
     }
 
     /// The cluster's `disk_read_only_at`, or without an agent this node's.

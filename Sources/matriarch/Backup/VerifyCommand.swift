@@ -1,14 +1,12 @@
 import Backup
-import Config
 import Control
 import Platform
 import Postgres
 import Supervision
 
 /// `matriarch backup verify`.
-struct VerifyCommand {
+struct VerifyCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
 
     func run() -> ExitCode {
         let meter = RestoreMeter(conversation)
@@ -29,10 +27,9 @@ struct VerifyCommand {
         if let failure = result.failure {
             return fail(.refused, "the restore test on \(result.member) failed: \(failure)")
         }
-        if conversation.invocation.wantsJSON { StandardOutput.write(jsonOf: result) }
-        conversation.tell(
+        let line =
             "verified: \(result.member) restored backup \(result.backup ?? "") and replayed WAL to "
-                + "\(result.target ?? .zero)")
-        return .done
+            + "\(result.target ?? .zero)"
+        return succeed(result, lines: [line])
     }
 }

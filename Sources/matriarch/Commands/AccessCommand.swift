@@ -1,15 +1,11 @@
-import Config
 import Control
 import Platform
 import Postgres
 import Supervision
 
 /// `matriarch access set|show|check|reset`.
-struct AccessCommand {
+struct AccessCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
-
-    private var invocation: Invocation { conversation.invocation }
 
     func run() -> ExitCode {
         let commands: [CommandID: () -> ExitCode] = [

@@ -6,10 +6,9 @@ import Supervision
 
 /// `matriarch user …`, `database …`, `attach` and `detach`. The primary's agent does the work. This program
 /// does it itself, in SQL, for another system user or role, and where the agents can't.
-struct AccountCommand {
+struct AccountCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
-    private var invocation: Invocation { conversation.invocation }
     /// The user or the database that the command names.
     private var name: String { invocation["name"] ?? "" }
 
@@ -36,15 +35,7 @@ struct AccountCommand {
         return try access.accounts().perform(request)
     }
 
-    /// Prints a line for people, or the one value of `--json`.
-    private func tell(_ line: String, _ receipt: Receipt) {
-        if invocation.wantsJSON { return StandardOutput.write(jsonOf: receipt) }
-        StandardOutput.write(line + "\n")
-    }
-
-    private func show(_ header: [String], _ rows: [[String]]) {
-        StandardOutput.write(lines: TextTable.lines([header] + rows))
-    }
+    private func tell(_ line: String, _ receipt: Receipt) { succeed(receipt, lines: [line]) }
 
     /// Ends the role's sessions on the standbys, which dropping the role on the primary does not do.
     private func endElsewhere(after outcome: AccountOutcome) {
@@ -67,9 +58,8 @@ struct AccountCommand {
     func listUsers() -> ExitCode {
         attempt { () throws(PostgresError) in
             let users = try perform(AccountRequest(.listUsers)).users
-            if invocation.wantsJSON { return StandardOutput.write(jsonOf: users) }
             let rows = users.map { [$0.username, "\($0.superuser)", $0.databases.joined(separator: ",")] }
-            show(["USERNAME", "SUPERUSER", "DATABASES"], rows)
+            succeed(users, lines: TextTable.lines([["USERNAME", "SUPERUSER", "DATABASES"]] + rows))
         }
     }
 
@@ -113,9 +103,8 @@ struct AccountCommand {
     func listDatabases() -> ExitCode {
         attempt { () throws(PostgresError) in
             let databases = try perform(AccountRequest(.listDatabases)).databases
-            if invocation.wantsJSON { return StandardOutput.write(jsonOf: databases) }
             let rows = databases.map { [$0.name, $0.owner, $0.size, $0.users.joined(separator: ",")] }
-            show(["DATABASE", "OWNER", "SIZE", "USERS"], rows)
+            succeed(databases, lines: TextTable.lines([["DATABASE", "OWNER", "SIZE", "USERS"]] + rows))
         }
     }
 

@@ -1,15 +1,13 @@
-import Config
 import Control
 import Platform
 
 /// `matriarch certificate authority`.
-struct CertificateCommand {
+struct CertificateCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
 
     func run() -> ExitCode {
         conversation.ask(as: AuthorityAnswer.self).then { answer in
-            if conversation.invocation.wantsJSON {
+            if invocation.wantsJSON {
                 StandardOutput.write(jsonOf: answer)
             } else {
                 StandardOutput.write(answer.certificate)

@@ -4,7 +4,7 @@ import Platform
 import Supervision
 
 /// Submits a change that the agent accepts at once, then polls the status until it shows the change.
-struct ChangeCommand {
+struct ChangeCommand: Subcommand {
     let conversation: Conversation
     /// How long to watch before the rest is left to the cluster.
     private let timeout: Duration
@@ -23,7 +23,7 @@ struct ChangeCommand {
         let (code, accepted) = conversation.askForChange(conversation.agentArguments)
         guard let accepted else { return code }
         conversation.show(accepted)
-        if conversation.invocation.has("no-wait") { return .done }
+        if invocation.has("no-wait") { return .done }
         var wanted = accepted.answer.document
         return follow(closing) { report in
             // The agent here may be a heartbeat behind the leader.
@@ -59,7 +59,7 @@ struct ChangeCommand {
 
     /// The state of the member that the command names.
     private func progress(_ report: StatusReport) -> String? {
-        guard let name = conversation.invocation["node"],
+        guard let name = invocation["node"],
             let line = report.members.first(where: { $0.name == name })
         else { return nil }
         return "\(name): \(line.state.rawValue)" + (line.reason.map { ", \($0)" } ?? "")

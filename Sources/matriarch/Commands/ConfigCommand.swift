@@ -3,14 +3,12 @@ import Platform
 import Supervision
 
 /// `matriarch config show|set|reset`.
-struct ConfigCommand {
+struct ConfigCommand: Subcommand {
     let conversation: Conversation
-
-    init(_ conversation: Conversation) { self.conversation = conversation }
 
     func change() -> ExitCode {
         let wanted: SettingsChange
-        do throws(SettingsRefusal) { wanted = try SettingsChange(conversation.invocation.arguments) } catch {
+        do throws(SettingsRefusal) { wanted = try SettingsChange(invocation.arguments) } catch {
             return fail(error.exitCode, "\(error)")
         }
         // A shorter lease takes effect only after the longer one has expired everywhere.
@@ -26,7 +24,7 @@ struct ConfigCommand {
         }
         if code != .done, let waiting { warn("\(waiting)") }
         let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
-        if code == .done, !away.isEmpty, !conversation.invocation.has("no-wait") {
+        if code == .done, !away.isEmpty, !invocation.has("no-wait") {
             conversation.tell("not in force on \(away.joined(separator: ", ")) yet, which can't be reached")
         }
         return code
@@ -62,7 +60,7 @@ struct ConfigCommand {
     func show() -> ExitCode { lines().then(show) }
 
     private func show(_ lines: [SharedSettingLine]) -> ExitCode {
-        if conversation.invocation.wantsJSON {
+        if invocation.wantsJSON {
             let shared = lines.filter { $0.origin == nil }
             StandardOutput.write(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
             for line in shared {

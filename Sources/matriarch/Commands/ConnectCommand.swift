@@ -6,14 +6,11 @@ import Postgres
 import Supervision
 
 /// `matriarch connect`: psql on the primary.
-struct ConnectCommand {
-    let invocation: Invocation
+struct ConnectCommand: Subcommand {
+    let conversation: Conversation
     let configuration: Configuration
 
     private var access: PrimaryAccess { PrimaryAccess(configuration) }
-    private var conversation: Conversation {
-        Conversation(socketPath: access.controlSocket, invocation: invocation)
-    }
 
     /// Becomes psql, or ends as psql does; returns only when it can't.
     func run() -> ExitCode {

@@ -4,10 +4,8 @@ import Platform
 import Supervision
 
 /// `matriarch doctor`: the agents look at their nodes; where none runs this program looks at the machine.
-struct DoctorCommand {
+struct DoctorCommand: Subcommand {
     let conversation: Conversation
-
-    init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run(_ sources: ConfigurationSources, _ configuration: Configuration) -> ExitCode {
         var findings = DoctorCommand.settingFindings(sources)
@@ -30,7 +28,7 @@ struct DoctorCommand {
         show(findings)
         guard findings.contains(where: \.needsHands) else { return .done }
         // On a terminal the verdict has just been printed below the findings.
-        if conversation.invocation.wantsJSON || !StandardOutput.isTerminal {
+        if invocation.wantsJSON || !StandardOutput.isTerminal {
             let verdict = DoctorView(findings: findings, screen: .current).verdict
             warn("\(verdict)")
         }
@@ -38,7 +36,7 @@ struct DoctorCommand {
     }
 
     private func show(_ findings: [Finding]) {
-        if conversation.invocation.wantsJSON { return StandardOutput.write(jsonOf: findings) }
+        if invocation.wantsJSON { return StandardOutput.write(jsonOf: findings) }
         StandardOutput.write(DoctorView(findings: findings, screen: .current).text)
     }
 

@@ -3,13 +3,10 @@ import Platform
 import Supervision
 
 /// `matriarch events`.
-struct EventsCommand {
+struct EventsCommand: Subcommand {
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func run() -> ExitCode {
-        let invocation = conversation.invocation
         let view = EventsView(screen: .current)
         // Events are folded into stories only when the history is complete.
         let comesAtOnce = invocation.has("follow") || invocation.has("all")

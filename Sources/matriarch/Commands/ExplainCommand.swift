@@ -2,14 +2,12 @@ import Control
 import Platform
 import Supervision
 
-struct ExplainCommand {
+struct ExplainCommand: Subcommand {
     let conversation: Conversation
-
-    init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run() -> ExitCode {
         conversation.show(Explanation.self) {
-            let isAboutOne = conversation.invocation["node"] != nil
+            let isAboutOne = invocation["node"] != nil
             StandardOutput.write(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
         }
     }

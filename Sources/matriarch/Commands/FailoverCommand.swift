@@ -5,7 +5,7 @@ import Supervision
 
 /// `matriarch failover`, and `matriarch region move`, which also moves the synchronous standbys and the
 /// votes.
-struct FailoverCommand {
+struct FailoverCommand: Subcommand {
     /// How long the command watches a switchover.
     private static let timeout = Duration.seconds(60)
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
@@ -13,17 +13,15 @@ struct FailoverCommand {
     private static let listeningTime = Duration.seconds(3)
     private static let pollInterval = Duration.milliseconds(50)
     let conversation: Conversation
-    private var invocation: Invocation { conversation.invocation }
-
-    init(_ conversation: Conversation) { self.conversation = conversation }
 
     func run() -> ExitCode {
-        if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
-        if invocation.has("abort") { return ScheduleCommand(conversation).abortSwitchover() }
+        let schedule = ScheduleCommand(conversation: conversation)
+        if let time = invocation["at"] { return schedule.add(at: time) }
+        if invocation.has("abort") { return schedule.abortSwitchover() }
         var poller = StatusPoller(conversation)
         guard let before = firstStatus(&poller) else { return poller.code }
         if !before.writable, invocation.has("force") {
-            return ForceCommand(conversation, before: before).run()
+            return ForceCommand(conversation: conversation, before: before).run()
         }
         if let answer = moveUnderWay(before) { return follow(answer, from: before) }
         // A move that waited out another one's pause would undo it.
@@ -152,7 +150,6 @@ struct FailoverCommand {
     private func finish(_ answer: CommandAnswer, under primary: String?) -> ExitCode {
         var done = answer
         done.target = primary.map { MemberID($0) }
-        if invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
-        return .done
+        return succeed(done, lines: [])
     }
 }

@@ -4,16 +4,10 @@ import Platform
 import Supervision
 
 /// `matriarch failover --force` and `matriarch quorum force`: shows what would be lost, and asks for consent.
-struct ForceCommand {
+struct ForceCommand: Subcommand {
     let conversation: Conversation
     /// The status when a failover was asked for; nil when it is about the quorum.
-    private let before: StatusReport?
-    private var invocation: Invocation { conversation.invocation }
-
-    init(_ conversation: Conversation, before: StatusReport? = nil) {
-        self.conversation = conversation
-        self.before = before
-    }
+    var before: StatusReport?
 
     /// How long a failover that is under way by itself is waited for.
     private static let timeout = Duration.seconds(20)
@@ -52,7 +46,7 @@ struct ForceCommand {
 
     /// Waits until a primary accepts writes.
     private func follow() -> ExitCode {
-        if let before { return FailoverCommand(conversation).awaitSurvivor(before) }
+        if let before { return FailoverCommand(conversation: conversation).awaitSurvivor(before) }
         return ChangeCommand(conversation).watch("The cluster takes writes again", \.writable)
     }
 

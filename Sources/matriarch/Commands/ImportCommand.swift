@@ -4,7 +4,7 @@ import Importing
 import Platform
 
 /// `matriarch import patroni` and `matriarch import repmgr`.
-struct ImportCommand {
+struct ImportCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
@@ -18,10 +18,10 @@ struct ImportCommand {
 
     func run() -> ExitCode {
         let translation: Translation
-        do { translation = try translate(conversation.invocation) } catch {
+        do { translation = try translate() } catch {
             return fail(.refused, "\(error)")
         }
-        guard conversation.invocation.wantsJSON else {
+        guard invocation.wantsJSON else {
             StandardOutput.write(translation.text)
             return .done
         }
@@ -33,7 +33,7 @@ struct ImportCommand {
         return .done
     }
 
-    private func translate(_ invocation: Invocation) throws(ImportError) -> Translation {
+    private func translate() throws(ImportError) -> Translation {
         let path = invocation["file"] ?? ""
         let secret = configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
         let present = Files.exists(secret) ? secret : nil

@@ -3,12 +3,10 @@ import Platform
 import Supervision
 
 /// `matriarch member remove|promote-voter|demote-voter`.
-struct MemberChangeCommand {
+struct MemberChangeCommand: Subcommand {
     let conversation: Conversation
     /// Reads the operator's answer to a question; nil where there is no terminal to ask on.
     var terminal: (() -> String?)? = StandardInput.isTerminal ? { readLine() } : nil
-
-    init(_ conversation: Conversation) { self.conversation = conversation }
 
     func remove() -> ExitCode {
         if let code = preliminaries() { return code }
@@ -45,7 +43,6 @@ struct MemberChangeCommand {
     ///
     /// - Returns: the exit code; nil when the change is to be submitted.
     private func preliminaries() -> ExitCode? {
-        let invocation = conversation.invocation
         let isDryRun = invocation.has("dry-run")
         guard isDryRun || terminal != nil && !invocation.has("yes") else { return nil }
         let question = ["command": invocation.entry.name, "node": name]
@@ -69,20 +66,18 @@ struct MemberChangeCommand {
     }
 
     private func show(_ plan: CommandAnswer) -> ExitCode {
-        let invocation = conversation.invocation
-        if invocation.wantsJSON { StandardOutput.write(jsonOf: plan) }
-        conversation.tell("Would \(invocation.entry.id == .memberRemove ? "remove" : "demote") \(name):")
-        for line in plan.lines { conversation.tell("  \(line)") }
-        if invocation.entry.id == .memberRemove { knowledge.forEach(conversation.tell) }
-        conversation.tell("Nothing was changed")
-        return .done
+        let isRemoval = invocation.entry.id == .memberRemove
+        var lines = ["Would \(isRemoval ? "remove" : "demote") \(name):"]
+        lines += plan.lines.map { "  \($0)" }
+        if isRemoval { lines += knowledge }
+        return succeed(plan, lines: lines + ["Nothing was changed"])
     }
 
     private func confirm(_ question: String) -> ExitCode? {
         Conversation.confirm(question) { terminal?() } ? nil : .refused
     }
 
-    private var name: String { conversation.invocation["node"] ?? "" }
+    private var name: String { invocation["node"] ?? "" }
 
     /// Nil when the status does not list the member.
     private func isVoter(in report: StatusReport) -> Bool? {

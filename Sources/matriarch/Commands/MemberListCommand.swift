@@ -4,8 +4,6 @@ import Platform
 struct MemberListCommand {
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func run() -> ExitCode {
         conversation.show([MemberLine].self) { lines in
             let rows = lines.map { line in

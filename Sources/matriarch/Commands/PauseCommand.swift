@@ -5,8 +5,6 @@ import Supervision
 struct PauseCommand {
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func pause() -> ExitCode {
         ChangeCommand(conversation).run(closing: "The cluster is paused", \.paused)
     }

@@ -2,15 +2,13 @@ import Control
 import Supervision
 
 /// `matriarch reinit`.
-struct ReinitCommand {
+struct ReinitCommand: Subcommand {
     /// How long the command watches the base backup. The clone goes on afterwards.
     private static let cloneTimeout = Duration.seconds(3600)
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func run() -> ExitCode {
-        let name = conversation.invocation["node"] ?? ""
+        let name = invocation["node"] ?? ""
         var hasBegun = false
         let change = ChangeCommand(conversation, timeout: ReinitCommand.cloneTimeout)
         return change.run(closing: "\(name) is cloned and streaming again") { report in

@@ -7,11 +7,9 @@ import Supervision
 
 /// `matriarch release`: has the cluster end, and waits until this node is plain. Without an agent it runs
 /// `matriarchd --release` as the owner of the state.
-struct ReleaseCommand {
+struct ReleaseCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
-
-    private var invocation: Invocation { conversation.invocation }
 
     /// What the agents may take beyond `stop_timeout`.
     private static let margin = Duration.seconds(60)
@@ -110,22 +108,14 @@ struct ReleaseCommand {
     }
 
     private func show(plan: [String]) -> ExitCode {
-        if invocation.wantsJSON {
-            StandardOutput.write(jsonOf: CommandAnswer(verdict: .accepted, lines: plan))
-        }
-        for line in plan { conversation.tell("- \(line)") }
-        conversation.tell("Nothing was changed")
-        return .done
+        let lines = plan.map { "- \($0)" } + ["Nothing was changed"]
+        return succeed(CommandAnswer(verdict: .accepted, lines: plan), lines: lines)
     }
 
     private func show(_ outcome: Outcome) -> ExitCode {
         Transcript.complain(outcome.error)
         guard outcome.code == .done else { return outcome.code }
-        if invocation.wantsJSON {
-            StandardOutput.write(jsonOf: CommandAnswer(verdict: .accepted, lines: outcome.lines))
-        }
-        outcome.lines.forEach(conversation.tell)
-        return .done
+        return succeed(CommandAnswer(verdict: .accepted, lines: outcome.lines), lines: outcome.lines)
     }
 
     private func late() -> ExitCode {

@@ -4,21 +4,19 @@ import Platform
 import Supervision
 
 /// `matriarch restart [NODE|--rolling]`.
-struct RestartCommand {
+struct RestartCommand: Subcommand {
     /// How long the agent may be silent: the longest stop of Postgres plus a start.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func run() -> ExitCode {
-        let invocation = conversation.invocation
         if invocation["node"] != nil, invocation.has("rolling") {
             return fail(.usage, "NODE and --rolling exclude each other")
         }
-        if let time = invocation["at"] { return ScheduleCommand(conversation).schedule(at: time) }
-        if invocation.has("abort") { return ScheduleCommand(conversation).abortRestart() }
+        let schedule = ScheduleCommand(conversation: conversation)
+        if let time = invocation["at"] { return schedule.add(at: time) }
+        if invocation.has("abort") { return schedule.abortRestart() }
         guard invocation.has("rolling") else {
             if let name = invocation["node"], let refusal = refusal(to: name) {
                 return fail(.refused, "\(refusal)")

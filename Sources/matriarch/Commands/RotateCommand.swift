@@ -1,4 +1,3 @@
-import Config
 import Control
 import Glibc
 import Peers
@@ -6,9 +5,8 @@ import Platform
 import Supervision
 
 /// `matriarch secret rotate` and `matriarch password rotate`.
-struct RotateCommand {
+struct RotateCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
 
     /// More than any password with its line ends, so that a long one is refused in its own words.
     private static let fileLimit = 64 << 10
@@ -16,14 +14,10 @@ struct RotateCommand {
     /// standby, or one that is being cloned, takes as long as it likes.
     private static let replayTime = Duration.seconds(5)
 
-    private var invocation: Invocation { conversation.invocation }
-
     func run() -> ExitCode {
         do {
             let story = invocation.entry.id == .secretRotate ? try rotateSecret() : try rotatePassword()
-            if invocation.wantsJSON { StandardOutput.write(jsonOf: story) }
-            story.lines.forEach(conversation.tell)
-            return .done
+            return succeed(story, lines: story.lines)
         } catch {
             if let reason = error.reason { warn("\(reason)") }
             return error.code

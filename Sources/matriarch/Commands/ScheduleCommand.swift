@@ -5,14 +5,11 @@ import Postgres
 import Supervision
 
 /// `--at` and `--abort` of `matriarch switchover` and `matriarch restart`.
-struct ScheduleCommand {
+struct ScheduleCommand: Subcommand {
     let conversation: Conversation
-    private var invocation: Invocation { conversation.invocation }
     private var kind: ScheduledCommand.Kind { invocation.entry.id == .restart ? .restart : .switchover }
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
-    func schedule(at text: String) -> ExitCode {
+    func add(at text: String) -> ExitCode {
         if let flag = ["abort", "force"].first(where: invocation.has) {
             return fail(.usage, "--at and --\(flag) exclude each other")
         }
@@ -29,7 +26,7 @@ struct ScheduleCommand {
         if invocation.has("dry-run") {
             let date = ScheduledCommand(kind, at: time.seconds, member: nil).date
             conversation.tell("Would schedule a switchover for \(date). If it were due now:")
-            return FailoverCommand(conversation(at: nil)).run()
+            return FailoverCommand(conversation: conversation(at: nil)).run()
         }
         var isLost = false
         let code = ChangeCommand(conversation(at: time.seconds)).run(closing: nil) { report in

@@ -1,10 +1,7 @@
-import Config
 import Control
-import Platform
 
-struct SessionsCommand {
+struct SessionsCommand: Subcommand {
     let conversation: Conversation
-    let configuration: Configuration
 
     func run() -> ExitCode {
         var pages: [SessionPage?] = []
@@ -12,11 +9,8 @@ struct SessionsCommand {
         guard reply.code == .done else { return reply.failed() }
         guard !pages.contains(nil) else { return fail(.refused, Conversation.unreadable) }
         let list = SessionList(pages.compactMap(\.self))
-        if conversation.invocation.wantsJSON {
-            StandardOutput.write(jsonOf: list)
-            return .done
-        }
-        StandardOutput.write(list.table.joined(separator: "\n") + "\n")
+        succeed(list, lines: list.table)
+        if invocation.wantsJSON { return .done }
         for (node, why) in list.unanswered.sorted(by: <) {
             warn("the clients of \(node) are unknown: \(why)")
         }

@@ -3,27 +3,24 @@ import Platform
 import Supervision
 
 /// `matriarch status [NODE] [--watch] [--wide] [--check]`.
-struct StatusCommand {
+struct StatusCommand: Subcommand {
     private static let interval = Duration.seconds(1)
     /// `--watch` reports an agent that has been silent for this long.
     private static let silence = Duration.seconds(3)
     let conversation: Conversation
 
-    init(_ conversation: Conversation) { self.conversation = conversation }
-
     func run() -> ExitCode {
-        guard conversation.invocation.has("watch") else { return show() }
-        if conversation.invocation.has("check") {
+        guard invocation.has("watch") else { return show() }
+        if invocation.has("check") {
             return fail(.usage, "--check and --watch exclude each other")
         }
-        if !StandardOutput.isTerminal || conversation.invocation.wantsJSON { return repeatedly() }
+        if !StandardOutput.isTerminal || invocation.wantsJSON { return repeatedly() }
         return watch()
     }
 
-    private var node: String? { conversation.invocation["node"] }
+    private var node: String? { invocation["node"] }
 
     private func show() -> ExitCode {
-        let invocation = conversation.invocation
         let proofs = invocation.has("check") ? prove() : nil
         let reply = conversation.ask(as: StatusReport.self)
         if invocation.wantsJSON, node == nil, let json = reply.json {
@@ -80,7 +77,7 @@ struct StatusCommand {
     }
 
     private func lines(_ report: StatusReport, _ screen: Screen) -> [String] {
-        let view = StatusView(report: report, screen: screen, isWide: conversation.invocation.has("wide"))
+        let view = StatusView(report: report, screen: screen, isWide: invocation.has("wide"))
         guard let member = report.members.first(where: { $0.name == node }) else { return view.lines }
         return MemberView(member: member, status: view).lines
     }

@@ -1,15 +1,13 @@
 import Config
 import Control
-import Platform
 import Supervision
 
 /// `matriarch url`: where an application connects.
-struct URLCommand {
+struct URLCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
     func run() -> ExitCode {
-        let invocation = conversation.invocation
         guard let format = URLFormat.chosen(by: invocation) else { return .usage }
         var poller = StatusPoller(conversation)
         guard let report = poller.poll() else { return poller.code }
@@ -34,11 +32,6 @@ struct URLCommand {
             user: invocation["user"] ?? configuration.operatorRole,
             database: invocation["database"] ?? "postgres", timeout: configuration.loginTime
         ).text(format)
-        if invocation.wantsJSON {
-            StandardOutput.write(jsonOf: Receipt.url(url))
-        } else {
-            StandardOutput.write(url + "\n")
-        }
-        return .done
+        return succeed(Receipt.url(url), lines: [url])
     }
 }

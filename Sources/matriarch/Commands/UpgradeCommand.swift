@@ -6,10 +6,8 @@ import Supervision
 
 /// `matriarch upgrade` and its subcommands. The cluster does the work, and the command follows it in the
 /// status.
-struct UpgradeCommand {
+struct UpgradeCommand: Subcommand {
     let conversation: Conversation
-
-    private var invocation: Invocation { conversation.invocation }
 
     /// How long the command waits for an agent that does not answer, or for a cluster that should be ready.
     private static let timeout = Duration.seconds(120)
@@ -35,9 +33,8 @@ struct UpgradeCommand {
         guard let plan = plan?.answer else { return code }
         for line in plan.lines { conversation.tell("- \(line)") }
         if invocation.has("dry-run") {
-            if invocation.wantsJSON { StandardOutput.write(jsonOf: Both(first: plan, second: findings)) }
-            conversation.tell("no member found an obstacle; nothing was changed")
-            return .done
+            let closing = "no member found an obstacle; nothing was changed"
+            return succeed(Both(first: plan, second: findings), lines: [closing])
         }
         guard invocation.has("yes") || Conversation.confirm() else { return .refused }
         arguments["yes"] = "true"
@@ -164,13 +161,8 @@ struct UpgradeCommand {
         -> ExitCode
     {
         let result = Both(first: answer, second: ["upgrade": status.upgrade])
-        if invocation.wantsJSON, let findings {
-            StandardOutput.write(jsonOf: Both(first: result, second: findings))
-        } else if invocation.wantsJSON {
-            StandardOutput.write(jsonOf: result)
-        }
-        guard let upgrade = status.upgrade else { return .done }
-        ([upgrade.summary] + upgrade.warnings).forEach(conversation.tell)
-        return .done
+        let lines = status.upgrade.map { [$0.summary] + $0.warnings } ?? []
+        guard let findings else { return succeed(result, lines: lines) }
+        return succeed(Both(first: result, second: findings), lines: lines)
     }
 }
