@@ -11,9 +11,9 @@ extension CommandTable {
             "s3-key-file", "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
     ]
 
-    static let repository = [
+    static let backups: [CommandEntry] = [
         CommandEntry(
-            id: .backupConfigure, aliases: [], summary: "Set up backups and WAL archiving for the cluster.",
+            id: .backupConfigure, summary: "Set up backups and WAL archiving for the cluster.",
             details: """
                 pgBackRest must be installed on every data member. Each of them tests the repository first: if
                 one fails, nothing is changed. The command returns when WAL has arrived in the repository.
@@ -36,13 +36,9 @@ extension CommandTable {
                 CommandFlag("dry-run", help: "test the repository, and only say what would be done"),
                 CommandFlag("yes", help: "replace your own archive_command; go on without absent members"),
             ],
-            isReadOnly: false, place: .agent,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
-    ]
-
-    static let backups = [
+            place: .agent),
         CommandEntry(
-            id: .backupCreate, aliases: [], summary: "Take a backup now, and wait for it.",
+            id: .backupCreate, summary: "Take a backup now, and wait for it.",
             details: """
                 The primary takes it, after a backup that is running. Writes go on. After a failover the new
                 primary takes it up again, and the command waits on. Ending the command does not end the
@@ -53,21 +49,17 @@ extension CommandTable {
                     "type", "TYPE",
                     help: "full (default), diff (changes since the last full) or incr (since the last backup)"
                 )
-            ], isReadOnly: false, place: .agent,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted]),
+            ], place: .agent),
         CommandEntry(
-            id: .backupList, aliases: [], summary: "List the backups, and the times that can be restored.",
+            id: .backupList, summary: "List the backups, and the times that can be restored.",
             details: """
                 Reads the repository, and holds its WAL against the cluster's timeline history. It shows gaps
                 in the archive, the last restore test and the next backup. It needs no primary. Times are in
                 UTC; with --json they are seconds since 1970.
                 """,
-            flags: [], isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .tryAgain]),
-    ]
-
-    static let verification = [
+            isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
-            id: .backupVerify, aliases: [], summary: "Test that the newest backup restores up to now.",
+            id: .backupVerify, summary: "Test that the newest backup restores up to now.",
             details: """
                 The primary names its WAL position and archives it. A standby with room restores the newest
                 backup beside its data directory, replays to that position, and removes the files. The test
@@ -76,14 +68,9 @@ extension CommandTable {
                 The test goes on if the command is interrupted; `matriarch backup list` shows its result.
                 """,
             flags: [CommandFlag("node", "NODE", help: "the member that restores; a standby when left out")],
-            isReadOnly: false, place: .agent,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
-    ]
-
-    static let restore = [
+            place: .agent),
         CommandEntry(
-            id: .restore, aliases: [],
-            summary: "Restore to a point in time, beside the cluster or as a new one.",
+            id: .restore, summary: "Restore to a point in time, beside the cluster or as a new one.",
             details: """
                 Starts a plain Postgres on 127.0.0.1, with the cluster's roles and passwords, and returns when
                 it takes sessions. The cluster goes on, and the copy never writes into its archive. The
@@ -107,9 +94,8 @@ extension CommandTable {
                 CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),
                 CommandFlag("dry-run", help: "only say what would be restored"),
-                CommandFlag("yes", help: "accepted for scripts; nothing is asked"),
+                neverAsked,
             ] + repositoryFlags,
-            isReadOnly: false, place: .agent,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+            place: .agent),
     ]
 }

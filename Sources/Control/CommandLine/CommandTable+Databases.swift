@@ -1,18 +1,15 @@
 extension CommandTable {
-    private static let asking: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
-    private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
-
     static let settings = [
         CommandEntry(
-            id: .configShow, aliases: [], summary: "Show the cluster-wide settings.",
+            id: .configShow, summary: "Show the cluster-wide settings.",
             details: """
                 Matriarch's own, then the Postgres settings made by `matriarch config set`, each with the
                 members whose value differs. Then the settings that `tuning` covers, as they are on this
                 member, each with its origin; --json leaves those out. For all others: `show all` in psql.
                 """,
-            flags: [], isReadOnly: true, place: .agent, exits: asking),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .configSet, aliases: [], summary: "Change settings of Matriarch or Postgres on all members.",
+            id: .configSet, summary: "Change settings of Matriarch or Postgres on all members.",
             details: """
                 Such as max_connections=300 work_mem=32MB lease_duration=2s. Every reachable member tests them
                 first: if one rejects a value, nothing is changed. A setting that needs a restart waits for
@@ -20,17 +17,15 @@ extension CommandTable {
                 and says so.
                 """,
             operand: CommandOperand("KEY=VALUE", key: "settings", isRepeated: true),
-            flags: [CommandFlag("no-wait", help: "return once it has begun")], isReadOnly: false,
-            place: .agent, exits: changing),
+            flags: [noWait], place: .agent),
         CommandEntry(
-            id: .configReset, aliases: [], summary: "Reset cluster-wide settings.",
+            id: .configReset, summary: "Reset cluster-wide settings.",
             details: """
                 Postgres settings return to what each member's postgresql.conf says, and Matriarch's to their
                 defaults.
                 """,
             operand: CommandOperand("KEY", key: "keys", isRepeated: true),
-            flags: [CommandFlag("no-wait", help: "return once it has begun")], isReadOnly: false,
-            place: .agent, exits: changing),
+            flags: [noWait], place: .agent),
     ]
 
     private static let name = CommandOperand("NAME")
@@ -98,15 +93,14 @@ extension CommandTable {
 
     static let sessions = [
         CommandEntry(
-            id: .sessions, aliases: [], summary: "List the primary's sessions with their true addresses.",
+            id: .sessions, summary: "List the primary's sessions with their true addresses.",
             details: """
                 Postgres sees a proxy's address. This shows the client's, and the node that it came through.
                 A session at postgres_port comes through `(direct)`, and one on Postgres' own socket through
                 `(socket)`. `(unknown)` means that a proxy did not answer, or has lost its client. The agents'
                 sessions and replication are left out. Needs root or the agent's user.
                 """,
-            flags: [], isReadOnly: false, place: .agent,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+            place: .agent)
     ]
 }
 
@@ -117,10 +111,8 @@ extension CommandEntry {
         flags: [CommandFlag] = []
     ) {
         self.init(
-            id: id, aliases: [], summary: summary,
+            id: id, summary: summary,
             details: details + "\nNeeds root, the agent's user, or a superuser's PGUSER and PGPASSWORD.",
-            operand: operand, flags: flags,
-            isReadOnly: false, place: .program,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+            operand: operand, flags: flags, place: .program)
     }
 }

@@ -1,7 +1,7 @@
 extension CommandTable {
-    static let adoption = [
+    static let migration: [CommandEntry] = [
         CommandEntry(
-            id: .adopt, aliases: [], summary: "Take over the data directory of a primary or a standby.",
+            id: .adopt, summary: "Take over the data directory of a primary or a standby.",
             details: """
                 On a node that has never been a member, before matriarchd starts for the first time. A
                 primary's node bootstraps the cluster, with bootstrap_expect = 1. A standby's node joins it,
@@ -23,13 +23,10 @@ extension CommandTable {
                 CommandFlag("check", help: "change nothing, and list what would differ; Postgres may run"),
                 CommandFlag("dry-run", help: "the same as --check"),
                 CommandFlag("stop", help: "stop Postgres first, once all checks have passed"),
-            ], isReadOnly: false, place: .program,
-            exits: [.done, .refused, .notPermitted])
-    ]
-
-    static let importing = [
+            ], place: .program,
+            exits: [.done, .refused, .notPermitted]),
         CommandEntry(
-            id: .importPatroni, aliases: [], summary: "Print a matriarch.conf for a patroni.yml.",
+            id: .importPatroni, summary: "Print a matriarch.conf for a patroni.yml.",
             details: """
                 Each key of FILE becomes a setting, or is named in a comment. Passwords are never printed,
                 and nothing is changed. FILE may be a directory of such files, as for Patroni, or the output
@@ -42,7 +39,7 @@ extension CommandTable {
             flags: [CommandFlag("dynamic", "FILE", help: "the output of patronictl show-config")],
             isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
-            id: .importRepmgr, aliases: [], summary: "Print a matriarch.conf for a repmgr.conf.",
+            id: .importRepmgr, summary: "Print a matriarch.conf for a repmgr.conf.",
             details: """
                 Each key of FILE, and of the files that it includes, becomes a setting or is named in a
                 comment. Passwords are never printed, and nothing is changed. A file has at most 1 MB.
@@ -50,13 +47,9 @@ extension CommandTable {
                 Run it on each member, as root or postgres: synchronous_standby_names and primary_conninfo
                 are read from Postgres' own files.
                 """,
-            operand: CommandOperand("FILE"), flags: [], isReadOnly: true, place: .program,
-            exits: [.done, .refused]),
-    ]
-
-    static let release = [
+            operand: CommandOperand("FILE"), isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
-            id: .release, aliases: [], summary: "Leave a plain Postgres that runs without Matriarch.",
+            id: .release, summary: "Leave a plain Postgres that runs without Matriarch.",
             details: """
                 Ends the whole cluster. Postgres and matriarchd stop on every member. The primary stays the
                 primary, the others become its standbys, and settings and access rules go into the usual
@@ -66,19 +59,12 @@ extension CommandTable {
                 Where matriarchd does not run, it releases this node alone. A standby stays a standby. The
                 last primary is released only if no other member's agent answers.
                 """,
-            flags: [
-                CommandFlag("dry-run", help: "only say what would be done"),
-                CommandFlag("yes", help: "do not ask"),
-            ],
-            isReadOnly: false, place: .leader,
-            exits: [.done, .refused, .unreachable, .tryAgain, .notPermitted])
+            flags: [dryRun, unasked], place: .leader),
     ]
-
-    private static let upgradeExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
 
     static let upgrade = [
         CommandEntry(
-            id: .upgrade, aliases: [], summary: "Upgrade the cluster to another major version of PostgreSQL.",
+            id: .upgrade, summary: "Upgrade the cluster to another major version of PostgreSQL.",
             details: """
                 While clients write, each member checks the new version's programs, extensions and settings,
                 and the primary rehearses pg_upgrade --link on a copy of the schema. An obstacle ends the
@@ -95,38 +81,33 @@ extension CommandTable {
                     "bin-directory", "DIR",
                     help: "its programs on every member; beside the present ones when left out"),
                 CommandFlag("dry-run", help: "check and rehearse, and change nothing"),
-                CommandFlag("yes", help: "do not ask"),
+                unasked,
             ],
-            isReadOnly: false, place: .agent, exits: upgradeExits),
+            place: .agent),
         CommandEntry(
-            id: .upgradeCancel, aliases: [], summary: "Abandon a major upgrade that is under way.",
+            id: .upgradeCancel, summary: "Abandon a major upgrade that is under way.",
             details: """
                 Ends pg_upgrade, and returns when the old version takes writes again. No write is lost. Once
                 the new version is the cluster's, the command is refused.
                 """,
-            flags: [], isReadOnly: false, place: .leader, exits: upgradeExits),
+            place: .leader),
         CommandEntry(
-            id: .upgradeFinish, aliases: [], summary: "End a major upgrade, and give up the way back.",
+            id: .upgradeFinish, summary: "End a major upgrade, and give up the way back.",
             details: """
                 The standby that kept the old data changes to the new version and follows the primary. All
                 members remove what is left of the old data. Clients notice nothing.
                 """,
-            flags: [
-                CommandFlag("dry-run", help: "only say what would be done"),
-                CommandFlag("yes", help: "do not ask at a terminal"),
-            ],
-            isReadOnly: false, place: .leader, exits: upgradeExits),
+            flags: [dryRun, CommandFlag("yes", help: "do not ask at a terminal")], place: .leader),
         CommandEntry(
-            id: .upgradeRollback, aliases: [],
-            summary: "Go back to the version before an unfinished upgrade.",
+            id: .upgradeRollback, summary: "Go back to the version before an unfinished upgrade.",
             details: """
                 Every write since the upgrade is lost. The standby that kept the old data becomes the primary,
                 and the other members are cloned from it.
                 """,
             flags: [
                 CommandFlag("dry-run", help: "only say what would be lost"),
-                CommandFlag("yes", help: "do not ask"),
+                unasked,
             ],
-            isReadOnly: false, place: .leader, exits: upgradeExits),
+            place: .leader),
     ]
 }

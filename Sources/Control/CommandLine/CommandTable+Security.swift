@@ -1,17 +1,11 @@
 internal import Supervision
 
 extension CommandTable {
-    private static let asking: [ExitCode] = [.done, .refused, .unreachable, .tryAgain]
-    private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
-    private static let changeFlags = [
-        CommandFlag("dry-run", help: "only say what would be done"),
-        CommandFlag("yes", help: "do not ask on a terminal"),
-        CommandFlag("no-wait", help: "return once it has begun"),
-    ]
+    private static let changeFlags = [dryRun, CommandFlag("yes", help: "do not ask on a terminal"), noWait]
 
     static let access = [
         CommandEntry(
-            id: .accessSet, aliases: [], summary: "Replace the cluster's pg_hba.conf rules.",
+            id: .accessSet, summary: "Replace the cluster's pg_hba.conf rules.",
             details: """
                 FILE is a pg_hba.conf, or - for standard input. The agents' own lines stand before it, and
                 what no line allows is refused. An address is the client's, through whichever node and port it
@@ -24,9 +18,9 @@ extension CommandTable {
             operand: CommandOperand("FILE"),
             flags: [CommandFlag("ident", "FILE", help: "a pg_ident.conf; the maps stay when left out")]
                 + changeFlags,
-            isReadOnly: false, place: .agent, exits: changing),
+            place: .agent),
         CommandEntry(
-            id: .accessShow, aliases: [], summary: "Print the cluster's pg_hba.conf rules.",
+            id: .accessShow, summary: "Print the cluster's pg_hba.conf rules.",
             details: """
                 The output can be edited and given to `matriarch access set`. Only root and the agent's user
                 see secrets and comments.
@@ -35,9 +29,9 @@ extension CommandTable {
                 CommandFlag("effective", help: "print the file that this node's Postgres reads"),
                 CommandFlag("maps", help: "print pg_ident.conf instead"),
             ],
-            isReadOnly: true, place: .agent, exits: asking),
+            isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
-            id: .accessCheck, aliases: [], summary: "Say which rule decides on a login.",
+            id: .accessCheck, summary: "Say which rule decides on a login.",
             details: """
                 Exits with 0 if the client may try to log in, and with 1 if it is refused. It tries no
                 password. Line numbers are those of `matriarch access show`.
@@ -49,44 +43,40 @@ extension CommandTable {
                     "address", "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
                 CommandFlag("tls", help: "the client uses TLS"),
             ],
-            isReadOnly: true, place: .agent, exits: asking),
+            isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
-            id: .accessReset, aliases: [], summary: "Remove the cluster's pg_hba.conf rules.",
+            id: .accessReset, summary: "Remove the cluster's pg_hba.conf rules.",
             details: """
                 Every role with a password may then log in from anywhere. The user name maps are removed too.
                 """,
-            flags: changeFlags, isReadOnly: false, place: .agent, exits: changing),
+            flags: changeFlags, place: .agent),
     ]
 
     static let certificates = [
         CommandEntry(
-            id: .certificateAuthority, aliases: [],
+            id: .certificateAuthority,
             summary: "Print the certificate of the agents' authority, for clients' sslrootcert.",
             details: """
                 With it sslmode=verify-full works through every node. It is the same on all nodes, and \
                 changes only with `matriarch secret rotate`. It is refused while tls is off.
                 """,
-            flags: [], isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .tryAgain])
+            isReadOnly: true, place: .agent, exits: retryExits)
     ]
 
-    private static let rotating: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
-    private static let rotationFlags = [
-        CommandFlag("dry-run", help: "only say what would be done"),
-        CommandFlag("yes", help: "accepted for scripts; nothing is asked"),
-    ]
+    private static let rotationFlags = [dryRun, neverAsked]
 
     static let rotation = [
         CommandEntry(
-            id: .secretRotate, aliases: [], summary: "Replace the cluster secret on the running cluster.",
+            id: .secretRotate, summary: "Replace the cluster secret on the running cluster.",
             details: """
                 The agents' certificate authority is replaced too. Writes and sessions go on. Each agent
                 writes the new secret to its cluster_secret_file. A member that is away catches up when it
                 returns; until then, or until `matriarch member remove`, the former secret is accepted in its
                 name.
                 """,
-            flags: rotationFlags, isReadOnly: false, place: .leader, exits: rotating),
+            flags: rotationFlags, place: .leader),
         CommandEntry(
-            id: .passwordRotate, aliases: [], summary: "Replace the operator's or the replication password.",
+            id: .passwordRotate, summary: "Replace the operator's or the replication password.",
             details: """
                 ROLE is operator or replication. Writes, sessions and replication go on. The password is
                 random unless a file gives it, and is never printed: each member keeps it in state_directory.
@@ -97,7 +87,7 @@ extension CommandTable {
                     "password-file", "FILE",
                     help: "its one line is the password, at most \(PasswordText.mostBytes) bytes; - for stdin"
                 )
-            ] + rotationFlags, isReadOnly: false, place: .leader, exits: rotating),
+            ] + rotationFlags, place: .leader),
     ]
 
     /// The secrets that the command line sends along. They are no flags, since every user sees arguments.

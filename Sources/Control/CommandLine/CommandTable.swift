@@ -50,35 +50,19 @@ public struct CommandEntry: Hashable, Sendable {
     }
 
     public let id: CommandID
-    public let aliases: [String]
+    public private(set) var aliases: [String] = []
     public let summary: String
     /// What else a person should know before running it.
     public let details: String
-    public let flags: [CommandFlag]
-    /// Anybody on the machine may run it; else only root and the agent's user.
-    public let isReadOnly: Bool
+    public private(set) var operand: CommandOperand?
+    public private(set) var flags: [CommandFlag] = []
+    /// Any user of the machine may run it; otherwise only root and the agent's user may.
+    public private(set) var isReadOnly = false
     public let place: Place
     /// What it may exit with, besides `usage` and `configuration`.
-    public let exits: [ExitCode]
-    public let operand: CommandOperand?
+    public private(set) var exits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
     /// All other words are for another program.
-    public let takesRest: Bool
-
-    init(
-        id: CommandID, aliases: [String], summary: String, details: String, operand: CommandOperand? = nil,
-        flags: [CommandFlag], isReadOnly: Bool, place: Place, exits: [ExitCode], takesRest: Bool = false
-    ) {
-        self.takesRest = takesRest
-        self.id = id
-        self.aliases = aliases
-        self.summary = summary
-        self.details = details
-        self.operand = operand
-        self.flags = flags
-        self.isReadOnly = isReadOnly
-        self.place = place
-        self.exits = exits
-    }
+    public private(set) var takesRest = false
 
     /// One or two words.
     public var name: String { id.rawValue }
@@ -106,13 +90,16 @@ public enum CommandTable {
 
     public static let all = Array(
         [
-            cluster, membership, care, settings, accounts, access, sessions, certificates, rotation,
-            repository, backups, verification, restore, upgrade, adoption, importing, release, tools,
+            cluster, membership, care, settings, accounts, access, sessions, certificates, rotation, backups,
+            upgrade, migration, tools,
         ].joined())
 
-    private static let changing: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
-    private static let noWait = CommandFlag("no-wait", help: "return once it has begun")
-    private static let dryRun = CommandFlag("dry-run", help: "only say what would be done")
+    static let queryExits: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
+    static let retryExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain]
+    static let noWait = CommandFlag("no-wait", help: "return once it has begun")
+    static let dryRun = CommandFlag("dry-run", help: "only say what would be done")
+    static let unasked = CommandFlag("yes", help: "do not ask")
+    static let neverAsked = CommandFlag("yes", help: "accepted for scripts; nothing is asked")
     private static let yes = CommandFlag("yes", help: "agree to the loss without being asked, for scripts")
     private static let consent = CommandFlag("yes", help: "do not ask before automatic failover ends")
     private static let at = CommandFlag(
@@ -122,7 +109,7 @@ public enum CommandTable {
 
     private static let cluster = [
         CommandEntry(
-            id: .status, aliases: [], summary: "Show the cluster and its members.",
+            id: .status, summary: "Show the cluster and its members.",
             details: """
                 The primary, its lease and the synchronous standbys, then one line per member. With NODE only
                 that member, in full.
@@ -137,7 +124,7 @@ public enum CommandTable {
                 CommandFlag("wide", help: "add each member's address, LSN and synchronous state"),
                 CommandFlag("check", help: "exit with 1 unless the cluster is writable and whole"),
             ],
-            isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .checks, aliases: ["checks list"], summary: "List every check of every member.",
             details: """
@@ -147,20 +134,18 @@ public enum CommandTable {
                 """,
             operand: CommandOperand("NODE", required: false),
             flags: [CommandFlag("now", help: "have the members try their readiness again first")],
-            isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .explain, aliases: [],
-            summary: "Say why the primary is the primary, and which standby could be promoted.",
+            id: .explain, summary: "Say why the primary is the primary, and which standby could be promoted.",
             details: """
                 What blocks writes and what to do about it, for each member every reason why it could or could
                 not be promoted now, and what the loss of a machine would do. With NODE only that member, in
                 full.
                 """,
-            operand: CommandOperand("NODE", required: false), flags: [], isReadOnly: true, place: .agent,
-            exits: [.done, .refused, .unreachable, .notPermitted]),
+            operand: CommandOperand("NODE", required: false), isReadOnly: true, place: .agent,
+            exits: queryExits),
         CommandEntry(
-            id: .failover, aliases: ["switchover"],
-            summary: "Make another member the primary.",
+            id: .failover, aliases: ["switchover"], summary: "Make another member the primary.",
             details: """
                 A switchover while the primary is healthy. Without a primary it waits for the automatic
                 failover, and says what that is waiting for. Prints the steps as they happen. Only healthy
@@ -180,10 +165,9 @@ public enum CommandTable {
                 dryRun, CommandFlag("force", help: "promote a standby though commits may be lost"), yes,
                 noWait,
             ],
-            isReadOnly: false, place: .leader, exits: changing),
+            place: .leader),
         CommandEntry(
-            id: .quorumForce, aliases: [],
-            summary: "Recover from the permanent loss of a majority of the voters.",
+            id: .quorumForce, summary: "Recover from the permanent loss of a majority of the voters.",
             details: """
                 Run it on a surviving member. The members that it can reach become the cluster, and the one
                 with the most WAL is promoted; it says first what is lost, and asks. Never use it in a network
@@ -197,67 +181,59 @@ public enum CommandTable {
                     "without", "NODES", help: "only if exactly these, such as pg1,pg2, are unreachable"),
                 dryRun, yes, noWait,
             ],
-            isReadOnly: false, place: .agent, exits: changing),
+            place: .agent),
         CommandEntry(
-            id: .regionMove, aliases: [], summary: "Move the primary and the voters to another region.",
+            id: .regionMove, summary: "Move the primary and the voters to another region.",
             details: """
                 The synchronous standbys move first, then the voters, then the primary: one switchover, with
                 nothing lost. The members of the former region go on as standbys. If a process fails on the
                 way, the cluster finishes or aborts the move by itself; the same command, given again, goes on
                 watching. Until the primary stops, `matriarch failover --abort` cancels the move.
                 """,
-            operand: CommandOperand("REGION"), flags: [target, dryRun, noWait], isReadOnly: false,
-            place: .leader, exits: changing),
+            operand: CommandOperand("REGION"), flags: [target, dryRun, noWait], place: .leader),
     ]
 
     private static let membership = [
         CommandEntry(
-            id: .memberList, aliases: [], summary: "List the members.",
+            id: .memberList, summary: "List the members.",
             details: "Name, address, region, kind, vote and tags of each member.",
-            flags: [], isReadOnly: true, place: .agent,
-            exits: [.done, .refused, .unreachable, .notPermitted]),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .memberRemove, aliases: [], summary: "Remove a member from the cluster permanently.",
+            id: .memberRemove, summary: "Remove a member from the cluster permanently.",
             details: """
                 Another member votes in its place where there is one, its replication slot is dropped, and its
                 replication is ended. A removed node stops its Postgres and cannot rejoin; its data directory
                 stays. Refused for the primary, and where no majority of the voters would be left. On a
                 terminal it asks before it ends automatic failover.
                 """,
-            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], isReadOnly: false,
-            place: .leader,
-            exits: changing),
+            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], place: .leader),
         CommandEntry(
-            id: .memberPromoteVoter, aliases: [], summary: "Make a member a voter.",
+            id: .memberPromoteVoter, summary: "Make a member a voter.",
             details: """
                 The number of voters stays odd, since one more tolerates no more failures. A new member of the
                 primary region becomes a voter by itself; this is for one that was demoted.
                 """,
-            operand: CommandOperand("NODE"), flags: [noWait], isReadOnly: false, place: .leader,
-            exits: changing),
+            operand: CommandOperand("NODE"), flags: [noWait], place: .leader),
         CommandEntry(
-            id: .memberDemoteVoter, aliases: [], summary: "Make a member a non-voter.",
+            id: .memberDemoteVoter, summary: "Make a member a non-voter.",
             details: """
                 It stays a standby, but is never promoted. Another member votes in its place where there is
                 one; otherwise one more voter loses its vote, so that the number stays odd. On a terminal it
                 asks before it ends automatic failover.
                 """,
-            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], isReadOnly: false,
-            place: .leader,
-            exits: changing),
+            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], place: .leader),
     ]
 
     private static let care = [
         CommandEntry(
-            id: .reinit, aliases: [], summary: "Clone a standby again from a new base backup.",
+            id: .reinit, summary: "Clone a standby again from a new base backup.",
             details: """
                 For data that is no longer trusted. The old data directory is kept until the new one is valid,
                 where there is room for both. Refused for the primary.
                 """,
-            operand: CommandOperand("NODE"), flags: [noWait], isReadOnly: false, place: .leader,
-            exits: changing),
+            operand: CommandOperand("NODE"), flags: [noWait], place: .leader),
         CommandEntry(
-            id: .restart, aliases: [], summary: "Restart Postgres, on one member or on all.",
+            id: .restart, summary: "Restart Postgres, on one member or on all.",
             details: """
                 Without NODE on this one. A primary is restarted in place: clients wait or are disconnected
                 meanwhile. --rolling restarts the standbys one by one and waits for each, then switches over
@@ -268,25 +244,25 @@ public enum CommandTable {
                 CommandFlag("rolling", help: "all members, one after the other, the primary last"), at,
                 CommandFlag("abort", help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
             ],
-            isReadOnly: false, place: .agent, exits: changing),
+            place: .agent),
         CommandEntry(
-            id: .pause, aliases: [], summary: "Suspend automatic failover until `matriarch resume`.",
+            id: .pause, summary: "Suspend automatic failover until `matriarch resume`.",
             details: """
                 Maintenance mode: no automatic failover, switchover or new voters; standbys go on streaming.
                 The lease still applies: a primary that loses its majority stops, and starts again when the
                 majority is back.
                 """,
             flags: [CommandFlag("for", "DURATION", help: "end by itself after this, such as 30min or 1h")],
-            isReadOnly: false, place: .leader, exits: changing),
+            place: .leader),
         CommandEntry(
-            id: .resume, aliases: [], summary: "End a pause.",
+            id: .resume, summary: "End a pause.",
             details: "Turns automatic failover on again. Needs a majority of the voters.",
-            flags: [], isReadOnly: false, place: .leader, exits: changing),
+            place: .leader),
     ]
 
     private static let tools = [
         CommandEntry(
-            id: .url, aliases: [], summary: "Print the URL that an application connects to.",
+            id: .url, summary: "Print the URL that an application connects to.",
             details: """
                 It names the proxy port of every member, the nearest first, and no password. Any of them leads
                 to the primary; with --readonly to the nearest standby that keeps up.
@@ -298,17 +274,17 @@ public enum CommandTable {
                 CommandFlag("region", "REGION", help: "where the application runs"),
                 urlFormat,
             ],
-            isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .connect, aliases: [], summary: "Run psql on the primary.",
+            id: .connect, summary: "Run psql on the primary.",
             details: """
                 Through the proxy port of this node, as operator_role. What follows -- is for psql, and
                 variables such as PGDATABASE and PGUSER count. Root and the agent's user need no password.
                 If the access rules or a changed password refuse that role, psql connects as admin_role.
                 """,
-            flags: [], isReadOnly: false, place: .program, exits: [.done, .refused], takesRest: true),
+            place: .program, exits: [.done, .refused], takesRest: true),
         CommandEntry(
-            id: .events, aliases: [], summary: "Show the history of the cluster, merged from all members.",
+            id: .events, summary: "Show the history of the cluster, merged from all members.",
             details: """
                 Each failover is one entry, with its cause and the time that every phase took. Members keep
                 their newest events over restarts. A removed member keeps its own: ask for them there.
@@ -319,9 +295,9 @@ public enum CommandTable {
                 CommandFlag("since", "TIME", help: "only from then on: 2h, or 2026-11-21T02:00 (UTC)"),
                 CommandFlag("node", "NODE", help: "only what this member recorded"),
             ],
-            isReadOnly: true, place: .agent, exits: [.done, .refused, .unreachable, .notPermitted]),
+            isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .doctor, aliases: [], summary: "Check for problems that hurt now or would in a failover.",
+            id: .doctor, summary: "Check for problems that hurt now or would in a failover.",
             details: """
                 Checks settings, ports in both directions, clocks, secret, disks, kernel and limits, Postgres,
                 slots, replication lag and versions on all members, and gives a remedy for each finding. Where
@@ -329,9 +305,9 @@ public enum CommandTable {
                 two warnings of what may be intended: a superuser whose password works from anywhere, and
                 replication without TLS.
                 """,
-            flags: [], isReadOnly: true, place: .agent, exits: [.done, .refused]),
+            isReadOnly: true, place: .agent, exits: [.done, .refused]),
         CommandEntry(
-            id: .secretCreate, aliases: [], summary: "Write a new cluster secret.",
+            id: .secretCreate, summary: "Write a new cluster secret.",
             details: """
                 The file is made with mode 0600 and never overwritten. Copy it to every member over a channel
                 that you trust: anyone who has it can join the cluster.
@@ -339,22 +315,22 @@ public enum CommandTable {
             flags: [
                 CommandFlag("output", "FILE", help: "where to; the setting cluster_secret_file when left out")
             ],
-            isReadOnly: false, place: .program, exits: [.done, .refused, .notPermitted]),
+            place: .program, exits: [.done, .refused, .notPermitted]),
     ]
 
     /// What only the command line asks of the agent. The dry run of a change of the members is a request of
     /// its own, so that an agent without dry runs can never take it for the change.
     static let requests = [
         CommandEntry(
-            id: .memberPreview, aliases: [], summary: "Say what a change of the members would do.",
+            id: .memberPreview, summary: "Say what a change of the members would do.",
             details: "",
             operand: CommandOperand("NODE"),
             flags: [CommandFlag("command", "NAME", help: "member remove, or member demote-voter")],
-            isReadOnly: true, place: .agent, exits: changing),
+            isReadOnly: true, place: .agent),
         CommandEntry(
-            id: .accountRequest, aliases: [], summary: "Have the primary's agent work on roles or databases.",
-            details: "", flags: [CommandFlag("matter", "JSON", help: "what to do")], isReadOnly: false,
-            place: .agent, exits: changing),
+            id: .accountRequest, summary: "Have the primary's agent work on roles or databases.",
+            details: "", flags: [CommandFlag("matter", "JSON", help: "what to do")],
+            place: .agent),
     ]
 
     /// The entry of a request on the control socket.
