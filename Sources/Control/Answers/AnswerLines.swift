@@ -53,3 +53,8 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
 
     public func isOf(_ kind: EventKind) -> Bool { self.kind == kind.rawValue }
 }
+
+/// The refusal of a name that a command was given for a member.
+public func notAMember(_ name: String, of members: [String]) -> String {
+    "\(name) is not a member; the members are \(members.joined(separator: ", "))"
+}

@@ -39,7 +39,7 @@ struct RestartCommand: Subcommand {
         guard let report = conversation.ask(.status, as: StatusReport.self).value else { return nil }
         let members = report.members.map(\.name)
         if members.isEmpty || members.contains(name) || name == report.node { return nil }
-        return "\(name) is not a member; the members are \(members.joined(separator: ", "))"
+        return notAMember(name, of: members)
     }
 
     private func ask(_ name: String?) -> (code: ExitCode, accepted: Conversation.Accepted?) {

@@ -50,7 +50,7 @@ struct StatusCommand: Subcommand {
     private func isKnown(in report: StatusReport) -> Bool {
         let names = report.members.map(\.name)
         guard let node, !names.contains(node) else { return true }
-        warn("\(node) is not a member; the members are \(names.joined(separator: ", "))")
+        warn(notAMember(node, of: names))
         return false
     }
 

@@ -75,13 +75,12 @@ final class BackupKeeper {
 
     init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
 
-    private var me: MemberID { node.me }
     private static var now: BackupPlanner.Moment { .init(wall: WallClock.now().seconds, steady: seconds) }
     private static var seconds: Int64 { BootClock.now() / 1_000_000_000 }
 
     func follow() {
         var policy = node.document?.backup
-        if policy != nil, isStopped || node.openPrimary != me || node.document?.switchover != nil {
+        if policy != nil, isStopped || node.openPrimary != node.me || node.document?.switchover != nil {
             policy = nil
         }
         let revision = node.document?.security?.revision
@@ -113,7 +112,7 @@ final class BackupKeeper {
         if let outcome = outcomes.first(where: { $0.ticket == ticket.id }) { return outcome.progress }
         guard let primaryState else { return BackupProgress(.withoutPrimary) }
         var progress = backup == nil ? BackupProgress(.finishing) : backupProgress.value
-        progress.member = me.name
+        progress.member = node.me.name
         if primaryState.attempt?.tickets.contains(ticket.id) == true { return progress }
         if !primaryState.waiting.contains(where: { $0.id == ticket.id }) {
             if ticket.isRenewed, primaryState.attempt?.due.kind == ticket.kind {
@@ -366,7 +365,7 @@ final class BackupKeeper {
 
     private func conclude(_ tickets: [String], _ progress: BackupProgress) {
         var progress = progress
-        progress.member = me.name
+        progress.member = node.me.name
         for ticket in tickets { outcomes.append((ticket, progress)) }
         outcomes.removeFirst(max(0, outcomes.count - 4 * Self.mostTickets))
     }

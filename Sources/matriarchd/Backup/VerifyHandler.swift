@@ -32,8 +32,6 @@ final class VerifyHandler {
         removeLeftovers()
     }
 
-    private var me: MemberID { node.me }
-
     func take(_ call: ControlCall) {
         guard let document = node.document, document.backup != nil else {
             return call.fail(.refused, RestoreHandler.noBackups)
@@ -59,7 +57,7 @@ final class VerifyHandler {
         guard let document = node.document, let policy = document.backup,
             let due = policy.schedule.verificationDue(
                 after: document.backupVerification, document.backupRecord),
-            WallClock.now().seconds >= due, BootClock.now() >= restsUntil, node.openPrimary == me
+            WallClock.now().seconds >= due, BootClock.now() >= restsUntil, node.openPrimary == node.me
         else { return }
         restsUntil = .max
         let rest = min(Self.rest, .seconds(policy.schedule.verifySeconds))
@@ -69,7 +67,8 @@ final class VerifyHandler {
             Log.warning("the scheduled restore test was not made", [("reason", refusal)])
             guard news.isLasting else { return }
             let result = BackupVerification(
-                ended: WallClock.now().seconds, member: me.name, backup: nil, target: nil, failure: refusal)
+                ended: WallClock.now().seconds, member: node.me.name, backup: nil, target: nil,
+                failure: refusal)
             node.request(.backup(.verified(result, repository: policy.repository.location))) { _ in }
         }
         // Not within the node's step.
@@ -103,7 +102,7 @@ final class VerifyHandler {
             let refusal =
                 "no member made the restore test: " + (reasons.isEmpty ? "none is started" : reasons)
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
-            return done(VerifyNews(member: me.name, refusal: refusal, isLasting: isLasting))
+            return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }
         let ticket = SecureRandom.key()
         peers.poll(PeerRequests.verify, next: { (member, ticket) }) { [self] answer, silences in
@@ -124,7 +123,7 @@ final class VerifyHandler {
 
     /// A new ticket begins a test, or joins the one that runs.
     private func work(on ticket: String) -> VerifyNews {
-        if isCleaning { return VerifyNews(member: me.name) }
+        if isCleaning { return VerifyNews(member: node.me.name) }
         if let job, job.isRunning || job.tickets.contains(ticket) {
             job.tickets.insert(ticket)
             return job.news
@@ -136,7 +135,7 @@ final class VerifyHandler {
     }
 
     private func removeLeftovers() {
-        let test = Verify(node.configuration.postgresInstance, member: me.name)
+        let test = Verify(node.configuration.postgresInstance, member: node.me.name)
         guard test.hasLeftovers else { return }
         isCleaning = true
         BackgroundJob("verify", on: loop).run({ test.removeLeftovers() }) { [self] result in

@@ -27,8 +27,7 @@ final class ChecksHandler {
         let all = node.status().members
         let members = all.filter { $0.name == call.arguments["node"] ?? $0.name }
         if let name = call.arguments["node"], members.isEmpty {
-            let names = all.map(\.name).joined(separator: ", ")
-            return call.fail(.refused, "\(name) is not a member; the members are \(names)")
+            return call.fail(.refused, notAMember(name, of: all.map(\.name)))
         }
         let depth: Depth =
             call.arguments["now"] != nil ? .thorough : call.arguments["round"] != nil ? .round : .known

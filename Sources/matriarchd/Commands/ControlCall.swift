@@ -26,7 +26,9 @@ struct ControlCall {
     }
 
     /// Ends the request with a value.
-    func reply(_ value: some Encodable) { if send(value) { server?.finish(id, .done) } }
+    func reply(_ value: some Encodable) { if send(value) { finish() } }
+
+    func finish() { server?.finish(id, .done) }
 
     func fail(_ code: ExitCode, _ reason: String?) { server?.finish(id, code, reason: reason) }
 

@@ -15,7 +15,6 @@ final class ControlHandler: ControlServerDelegate {
     private let loop: EventLoop
     private let journal: EventJournal
     private let helpers: Helpers
-    private let request: NodeRequest
     private let ownUser = OwnUser.name
     private var server: ControlServer?
     /// How often the other members are asked for events while a client follows.
@@ -26,15 +25,11 @@ final class ControlHandler: ControlServerDelegate {
     /// The clients that wait for a switchover to begin.
     private var switching: Set<ControlRequestID> = []
 
-    init(
-        node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: Helpers,
-        request: @escaping NodeRequest
-    ) {
+    init(node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: Helpers) {
         self.node = node
         self.loop = loop
         self.journal = journal
         self.helpers = helpers
-        self.request = request
     }
 
     func start(_ path: String) throws {
@@ -48,15 +43,15 @@ final class ControlHandler: ControlServerDelegate {
         _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
     ) {
         let call = ControlCall(
-            command: entry.id, arguments: arguments, asker: by, request: request, id: id, server: server)
+            command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
         let schedule = ScheduleRequest(call: call, node: node)
         switch entry.id {
-        case .status: status(call)
+        case .status: call.reply(DatedStatus(node.status()))
         case .checks: helpers.checks.take(call)
         case .explain: explain(call)
         case .doctor: doctor(call)
         case .memberList: members(call)
-        case .events: events(id, arguments)
+        case .events: events(call)
         case .failover where arguments["at"] != nil: schedule.addSwitchover()
         case .failover where arguments["abort"] != nil: schedule.abortSwitchover()
         case .failover where arguments["force"] != nil: forceFailover(call)
@@ -82,10 +77,10 @@ final class ControlHandler: ControlServerDelegate {
         case .certificateAuthority: helpers.certificates.take(call)
         case .passwordRotate, .secretRotate: helpers.rotation.take(call)
         case .accountRequest: helpers.accounts.take(call)
-        case .backupConfigure: helpers.backups.repository.take(call)
-        case .backupCreate, .backupList: helpers.backups.handler.take(call)
-        case .backupVerify: helpers.backups.verifier.take(call)
-        case .restore: helpers.backups.restorer.take(call)
+        case .backupConfigure: helpers.repository.take(call)
+        case .backupCreate, .backupList: helpers.backups.take(call)
+        case .backupVerify: helpers.verifier.take(call)
+        case .restore: helpers.restorer.take(call)
         case .upgrade: helpers.upgrade.take(call)
         case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments["dry-run"] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
@@ -100,10 +95,6 @@ final class ControlHandler: ControlServerDelegate {
     func controlClientLeft(_ id: ControlRequestID) {
         followers[id] = nil
         switching.remove(id)
-    }
-
-    private func status(_ call: ControlCall) {
-        call.reply(DatedStatus(node.status()))
     }
 
     private func doctor(_ call: ControlCall) {
@@ -130,9 +121,7 @@ final class ControlHandler: ControlServerDelegate {
         guard let member = call.arguments["node"] else { return call.reply(told) }
         let part = told.about(member)
         if part.members.isEmpty {
-            let names = told.members.map(\.name).joined(separator: ", ")
-            call.fail(.refused, "\(member) is not a member; the members are \(names)")
-            return
+            return call.fail(.refused, notAMember(member, of: told.members.map(\.name)))
         }
         call.reply(part)
     }
@@ -149,8 +138,7 @@ final class ControlHandler: ControlServerDelegate {
             .memberRemove: node.previewRemoval, .memberDemoteVoter: node.previewDemotion,
         ]
         guard let known = command.flatMap(CommandID.init), let preview = previews[known] else {
-            call.fail(.usage, "'\(command ?? "")' has no preview")
-            return
+            return call.fail(.usage, "'\(command ?? "")' has no preview")
         }
         call.reply(preview(member(in: call.arguments)))
     }
@@ -162,53 +150,44 @@ final class ControlHandler: ControlServerDelegate {
         let members = document.members.map(\.id.name)
         let known = members + document.removed.map(\.id.name) + events.map(\.node)
         if known.contains(name) { return nil }
-        return "\(name) is not a member; the members are \(members.joined(separator: ", "))"
+        return notAMember(name, of: members)
     }
 
-    private func events(_ id: ControlRequestID, _ arguments: [String: String]) {
-        let member = arguments["node"]
-        let follow = arguments["follow"] != nil
-        let sinceText = arguments["since"] ?? "0"
+    private func events(_ call: ControlCall) {
+        let member = call.arguments["node"]
+        let follow = call.arguments["follow"] != nil
+        let sinceText = call.arguments["since"] ?? "0"
         guard let since = ControlHandler.beginning(sinceText) else {
             let right = "a duration such as 2h, at most \(Quantity.text(Quantity.longest))"
             let other = "a time in UTC such as 2026-11-21T02:00"
-            server?.finish(id, .usage, reason: "--since \(sinceText): must be \(right), or \(other)")
-            return
+            return call.fail(.usage, "--since \(sinceText): must be \(right), or \(other)")
         }
         helpers.peers.gatherEvents { [weak self] events, silent in
             guard let self else { return }
             if let refusal = refusal(toEventsOf: member, among: events) {
-                guard follow else {
-                    server?.finish(id, .refused, reason: refusal)
-                    return
-                }
+                guard follow else { return call.fail(.refused, refusal) }
                 // A node that is about to join may be followed.
-                server?.send(id, line: "warning: " + refusal)
+                call.tell("warning: " + refusal)
             }
             if let member, node.document?.removed.contains(where: { $0.id.name == member }) == true,
                 !events.contains(where: { $0.node == member })
             {
-                server?.send(id, line: "\(member) was removed: its events are on that machine")
+                call.tell("\(member) was removed: its events are on that machine")
             }
             var follower = EventFollower(node: member, since: since)
-            for event in follower.news(in: events) { send(event, to: id) }
-            if !silent.isEmpty { server?.send(id, line: "no answer from \(silent.joined(separator: ", "))") }
+            for event in follower.news(in: events) { send(event, to: call.id) }
+            if !silent.isEmpty { call.tell("no answer from \(silent.joined(separator: ", "))") }
             for (name, oldest) in ControlHandler.cut(events, asking: node.configuration.nodeName)
             where oldest >= since && (member == nil || name == member) {
                 let isOwn = name == node.configuration.nodeName
                 let place = isOwn ? "in \(journal.path)" : "run `matriarch events` there"
-                server?.send(id, line: "\(name) has older events: \(place)")
+                call.tell("\(name) has older events: \(place)")
             }
-            guard follow else {
-                server?.finish(id, .done)
-                return
-            }
+            guard follow else { return call.finish() }
             guard followers.count < ControlHandler.followerLimit else {
-                server?.finish(
-                    id, .tryAgain, reason: "\(ControlHandler.followerLimit) clients follow already")
-                return
+                return call.fail(.tryAgain, "\(ControlHandler.followerLimit) clients follow already")
             }
-            followers[id] = follower
+            followers[call.id] = follower
             askAgain()
         }
     }
@@ -283,11 +262,10 @@ final class ControlHandler: ControlServerDelegate {
     private func forceFailover(_ call: ControlCall) {
         // `Conversation.permissionProbe` relies on this refusal, which never reaches the node.
         if let region = call.arguments["region"] {
-            call.fail(
+            return call.fail(
                 .refused,
                 "--force promotes only in the primary region; if that is lost: matriarch quorum force "
                     + "--region \(region)")
-            return
         }
         call.submit(.forceFailover(target: call.arguments["to"].map { MemberID($0) }, consent(call)))
     }
@@ -310,8 +288,7 @@ final class ControlHandler: ControlServerDelegate {
         if let text = call.arguments["for"] {
             guard let read = Quantity.parsed(text), read >= .seconds(1) else {
                 let right = "a duration such as 1h, from 1s to \(Quantity.text(Quantity.longest))"
-                call.fail(.usage, "--for \(text): must be \(right)")
-                return
+                return call.fail(.usage, "--for \(text): must be \(right)")
             }
             length = read
         }

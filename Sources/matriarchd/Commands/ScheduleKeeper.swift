@@ -36,14 +36,13 @@ final class ScheduleKeeper {
         (self.node, self.loop, self.switchovers) = (node, loop, switchovers)
     }
 
-    private var me: MemberID { node.me }
-
     /// Sees the node after a step. No timer runs while there is nothing to do.
     func follow() {
         guard timer == nil else { return }
         var pause = Self.interval
         switch stage {
-        case .idle: guard node.document?.scheduled.isEmpty == false, node.openPrimary == me else { return }
+        case .idle:
+            guard node.document?.scheduled.isEmpty == false, node.openPrimary == node.me else { return }
         case .waiting: return
         case .taking: pause /= 10
         case .switching: break
@@ -72,7 +71,7 @@ final class ScheduleKeeper {
 
     private func takeNext() {
         guard let document = node.document, let command = document.scheduled.first,
-            command.at <= WallClock.now().seconds, node.openPrimary == me, document.switchover == nil,
+            command.at <= WallClock.now().seconds, node.openPrimary == node.me, document.switchover == nil,
             !document.isReleased
         else { return }
         stage = .waiting
@@ -88,7 +87,7 @@ final class ScheduleKeeper {
         guard committed.term == version.term else {
             // A later leader may have dropped this change, and then has the command in its schedule.
             if node.document?.scheduled.contains(command) == true { return stage = .idle }
-            return end(command, .warning, "is not run by \(me): the leader changed as it came due")
+            return end(command, .warning, "is not run by \(node.me): the leader changed as it came due")
         }
         let late = WallClock.now().seconds - command.at
         if let reason = Self.reasonToDrop(secondsLate: late, isPaused: status.paused) {
@@ -111,10 +110,12 @@ final class ScheduleKeeper {
     }
 
     private func switchOver(_ command: ScheduledCommand) {
-        guard let primary = node.document?.primaryMember, primary == me else {
-            return end(command, .warning, "is dropped: \(me) is not the primary any more")
+        guard let primary = node.document?.primaryMember, primary == node.me else {
+            return end(command, .warning, "is dropped: \(node.me) is not the primary any more")
         }
-        if primary == command.member { return end(command, .notice, "is not needed: \(me) is the primary") }
+        if primary == command.member {
+            return end(command, .notice, "is not needed: \(node.me) is the primary")
+        }
         stage = .waiting
         let order = Command.switchover(
             target: command.member, region: command.region, dryRun: false, reason: "schedule")

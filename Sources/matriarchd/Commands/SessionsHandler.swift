@@ -46,9 +46,7 @@ final class SessionsHandler {
         }
         sendBackends(of: primary, to: call, isSecondLook: false) { [self] in
             sendClients(of: document.members, to: call) { [self] in
-                sendBackends(of: primary, to: call, isSecondLook: true) {
-                    call.server?.finish(call.id, .done)
-                }
+                sendBackends(of: primary, to: call, isSecondLook: true) { call.finish() }
             }
         }
     }

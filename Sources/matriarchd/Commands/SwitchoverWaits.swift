@@ -43,14 +43,12 @@ final class SwitchoverWaits {
         (self.node, self.loop, self.backups) = (node, loop, backups)
     }
 
-    private var me: MemberID { node.me }
-
     /// Longer than the boot wait, which is a little more than a lease.
     private var timeout: Duration { max(.seconds(60), (node.document?.lease ?? .zero) * 2) }
 
     func submit(_ wish: Wish) {
         wish.primary = node.openPrimary
-        wish.wasPrimaryOnRecord = node.document?.primaryMember == me
+        wish.wasPrimaryOnRecord = node.document?.primaryMember == node.me
         backups.lookForTimelines { [self] in attempt(wish) }
     }
 
@@ -102,7 +100,7 @@ final class SwitchoverWaits {
         if status.paused || document.isUpgradeUndecided { return true }
         if let primary = wish.primary { return node.openPrimary != primary }
         wish.primary = node.openPrimary
-        return wish.primary == me && !wish.wasPrimaryOnRecord
+        return wish.primary == node.me && !wish.wasPrimaryOnRecord
     }
 
     /// The target, or one of the standbys if none is named, when only members that are away could take over.
@@ -110,7 +108,7 @@ final class SwitchoverWaits {
         var target: String?
         switch wish.command {
         case .switchover(let named, _, _, _): target = named?.name
-        default: guard node.openPrimary == me else { return nil }
+        default: guard node.openPrimary == node.me else { return nil }
         }
         let status = node.status()
         guard let primary = status.primary, !status.paused, status.switchoverTo == nil else { return nil }

@@ -150,6 +150,7 @@ final class Agent {
         hooks.note(local.node.roleForOthers, local.configuration, term: local.node.term)
         reportDifferences()
         helpers.backups.follow()
+        helpers.verifier.follow()
         helpers.schedule.follow()
         gatherNewsOfNewPrimary()
     }
@@ -291,6 +292,7 @@ final class Agent {
     private func finish() {
         exitCode = 0
         helpers.backups.stop()
+        helpers.verifier.stop()
         onExit?()
     }
 
@@ -311,9 +313,7 @@ final class Agent {
 
     /// The handler for the control socket.
     func makeControlHandler() -> ControlHandler {
-        ControlHandler(node: local, loop: loop, journal: journal, helpers: helpers) { [unowned self] in
-            request($0, $1)
-        }
+        ControlHandler(node: local, loop: loop, journal: journal, helpers: helpers)
     }
 
     /// Asks the node; the answer comes on the loop.

@@ -18,7 +18,10 @@ struct Helpers {
     let certificates: CertificateHandler
     let rotation: RotationHandler
     let accounts: AccountHandler
-    let backups: Backups
+    let repository: RepositoryHandler
+    let backups: BackupHandler
+    let restorer: RestoreHandler
+    let verifier: VerifyHandler
     let upgrade: UpgradeHandler
     let rollback: RollbackHandler
     let switchovers: SwitchoverWaits
@@ -42,10 +45,13 @@ struct Helpers {
         certificates = CertificateHandler(node: node)
         rotation = RotationHandler(node: node)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)
-        backups = Backups(node: node, loop: loop, peers: peers)
+        repository = RepositoryHandler(node: node, loop: loop, peers: peers)
+        backups = BackupHandler(node: node, loop: loop, peers: peers)
+        restorer = RestoreHandler(node: node, loop: loop, peers: peers)
+        verifier = VerifyHandler(node: node, loop: loop, peers: peers, restorer: restorer)
         upgrade = UpgradeHandler(node: node, loop: loop, peers: peers)
         rollback = RollbackHandler(node: node, loop: loop, peers: peers)
-        switchovers = SwitchoverWaits(node: node, loop: loop, backups: backups.handler)
+        switchovers = SwitchoverWaits(node: node, loop: loop, backups: backups)
         schedule = ScheduleKeeper(node: node, loop: loop, switchovers: switchovers)
     }
 }

@@ -41,8 +41,6 @@ final class UpgradeHandler {
         removeLeftovers()
     }
 
-    private var me: MemberID { node.me }
-
     func take(_ call: ControlCall) {
         let (majors, programs) = (UpgradeCheck.majors, call.arguments["bin-directory"])
         guard let major = call.arguments["to"].flatMap({ Int($0) }), majors.contains(major) else {
@@ -106,7 +104,7 @@ final class UpgradeHandler {
             return Answer(report: result.report)
         }
         if limit.isReached { return Answer() }
-        let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == me)
+        let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == node.me)
         let check = UpgradeCheck(
             instance, hasBackups: node.document?.backup != nil, diskLimit: node.document?.diskReadOnlyAt)
         BackgroundJob("upgrade", on: loop).run(limit: limit) {
