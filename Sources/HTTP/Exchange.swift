@@ -1,15 +1,9 @@
 /// A request as the endpoints see it.
 struct HTTPRequest {
     let path: String
-    let arguments: [(name: String, value: String)]
+    var arguments: [(name: String, value: String)] = []
     /// When it came, by `BootClock`: all parts of an answer are about one moment.
     let now: Int64
-
-    init(path: String, arguments: [(name: String, value: String)] = [], now: Int64) {
-        self.path = path
-        self.arguments = arguments
-        self.now = now
-    }
 
     /// The first value of an argument.
     subscript(name: String) -> String? { arguments.first { $0.name == name }?.value }

@@ -71,9 +71,7 @@ enum ControlFrame {
         framed(Array(try JSONEncoder().encode(request)))
     }
 
-    static func request(_ frame: [UInt8]) -> ControlRequest? {
-        try? JSONDecoder().decode(ControlRequest.self, from: Data(frame))
-    }
+    static func request(_ frame: [UInt8]) -> ControlRequest? { JSON.read(ControlRequest.self, from: frame) }
 
     // MARK: Answers
 
@@ -98,11 +96,7 @@ enum ControlFrame {
         if frame.starts(with: dataStart), frame.last == UInt8(ascii: "}") {
             return .data(Array(frame[dataStart.count..<(frame.count - 1)]))
         }
-        let decoder = JSONDecoder()
-        if let line = try? decoder.decode(Line.self, from: Data(frame)) { return .line(line.line) }
-        if let exit = try? decoder.decode(Exit.self, from: Data(frame)) {
-            return .exit(code: exit.exit, reason: exit.reason)
-        }
-        return nil
+        if let line = JSON.read(Line.self, from: frame) { return .line(line.line) }
+        return JSON.read(Exit.self, from: frame).map { ControlAnswer.exit(code: $0.exit, reason: $0.reason) }
     }
 }

@@ -1,5 +1,5 @@
 import Config
-import FoundationEssentials
+import Control
 import Glibc
 import Platform
 
@@ -41,7 +41,7 @@ struct PeerSystem {
         while answer.count < Self.mostBytes, case let count = read(socket, &buffer, buffer.count), count > 0 {
             answer += buffer[..<count]
         }
-        return try? JSONDecoder().decode(Status.self, from: Data(answer.drop { $0 != UInt8(ascii: "{") }))
+        return JSON.read(Status.self, from: answer.drop { $0 != UInt8(ascii: "{") })
     }
 
     private func connect(to host: String) -> Int32? {

@@ -1,6 +1,5 @@
 import Config
 import Control
-import FoundationEssentials
 import Glibc
 import Migration
 import Platform
@@ -60,11 +59,7 @@ enum Program {
             ).run()
             // So `matriarch adopt --json` asks for JSON.
             if asked.flags.contains(where: { $0.key == "log_format" && $0.value == "json" }) {
-                let encoder = JSONEncoder()
-                encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-                do {
-                    StandardOutput.write(String(decoding: try encoder.encode(report), as: UTF8.self) + "\n")
-                } catch {
+                do { StandardOutput.write(try JSON.text(of: report) + "\n") } catch {
                     StandardOutput.complain("matriarchd: the answer can't be encoded as JSON: \(error)\n")
                 }
             } else if isCheck || report.obstacles.isEmpty {

@@ -41,7 +41,7 @@ extension Configuration {
     }
 
     func checkNeverRan() throws(StartError) {
-        if let state = stateFile {
+        if let state = stateSlots.first {
             throw StartError(
                 "\(state) is there: matriarchd has run here. If this node is in no cluster, move state.a and "
                     + "state.b away")
@@ -50,12 +50,7 @@ extension Configuration {
 
     /// Checks that a node that has never run may bootstrap. Afterwards the cluster's document counts.
     func checkBootstrap() throws(StartError) {
-        if let obstacle = obstacleToBootstrap, stateFile == nil { throw StartError("\(obstacle)") }
-    }
-
-    /// The path of a state file, which exists if matriarchd has run here.
-    private var stateFile: String? {
-        ["state.a", "state.b"].map { "\(stateDirectory)/\($0)" }.first(where: Files.exists)
+        if let obstacle = obstacleToBootstrap, stateSlots.isEmpty { throw StartError("\(obstacle)") }
     }
 
     /// For --check-config: the problems that would stop the start although every setting is valid. Nothing is

@@ -1,4 +1,5 @@
 import Config
+import Control
 import FoundationEssentials
 import Glibc
 import Platform
@@ -98,7 +99,7 @@ final class Disks: Sendable {
             [("pg_wal", data + "/pg_wal")] + tablespaces.map { ("tablespace", "\(data)/pg_tblspc/\($0)") }
         return configured
             + links.compactMap { use, link in
-                MountTable.target(ofLink: link).map { target in
+                Files.target(of: link).map { target in
                     let path = target.hasPrefix("/") ? target : Files.directory(of: link) + "/" + target
                     return Place(use: use, path: path)
                 }
@@ -108,8 +109,7 @@ final class Disks: Sendable {
     /// The entries that still matter. Without data that includes the tablespaces, which a clone brings back.
     private func recorded(in file: String, among places: [Place]) throws -> [Place] {
         let bytes = try Files.readAll(file, limit: 1 << 20)
-        let entries: [Place]
-        do { entries = try JSONDecoder().decode([Place].self, from: Data(bytes)) } catch {
+        guard let entries = JSON.read([Place].self, from: bytes) else {
             throw StartError("\(file) is damaged")
         }
         let lacksData = data.map(Self.isEmpty) ?? false
@@ -165,9 +165,7 @@ final class Disks: Sendable {
                 return Log.info(
                     "this node's disks are not recorded: none of \(directories) is writable and on another")
             }
-            let encoder = JSONEncoder()
-            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-            try Files.replaceDurably(file, Array(try encoder.encode(entries)), mode: 0o644)
+            try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)
         }
         for other in files where Files.exists(other) && (entries.isEmpty || other != file) {
             try Files.removeDurably(other)

@@ -1,4 +1,3 @@
-import Glibc
 import Platform
 
 /// The mount points of this machine: those that are mounted, or those that /etc/fstab names.
@@ -45,7 +44,7 @@ struct MountTable: Equatable {
             let part = left.removeFirst()
             if part == ".." {
                 _ = done.popLast()
-            } else if links < mostLinks, let target = target(ofLink: joined(done + [part])) {
+            } else if links < mostLinks, let target = Files.target(of: joined(done + [part])) {
                 links += 1
                 if target.hasPrefix("/") { done = [] }
                 left = parts(target) + left
@@ -54,14 +53,6 @@ struct MountTable: Equatable {
             }
         }
         return joined(done)
-    }
-
-    /// Nil for anything but a symbolic link.
-    static func target(ofLink path: String) -> String? {
-        var bytes = [CChar](repeating: 0, count: Int(PATH_MAX))
-        let length = readlink(path, &bytes, bytes.count)
-        return length > 0
-            ? String(decoding: bytes[..<length].map(UInt8.init(bitPattern:)), as: UTF8.self) : nil
     }
 
     /// The kernel's limit.
