@@ -1,6 +1,6 @@
 import Consensus
 
-/// What no single value shows: settings that cannot go together, and what this version does not do yet.
+/// Finds settings that are valid one by one and contradict each other.
 struct ConfigurationCheck {
     private let configuration: Configuration
 
@@ -196,20 +196,6 @@ struct ConfigurationCheck {
                 \(Quantity.text(Timings.leastRoundTrip)) or more; at most \(longest)ms here, or a longer lease
                 """)
         ]
-    }
-
-    var notices: [ConfigurationNotice] {
-        var notices: [ConfigurationNotice] = []
-        for setting in Setting.all where configuration.isSet(setting.key) {
-            if let feature = setting.awaits {
-                notices.append(notice(setting.key, "has no effect until \(feature) is built"))
-            }
-        }
-        return notices
-    }
-
-    private func notice(_ key: String, _ text: String) -> ConfigurationNotice {
-        ConfigurationNotice(origin: configuration.origin(of: key), key: key, text: text)
     }
 }
 

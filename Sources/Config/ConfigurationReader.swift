@@ -39,9 +39,7 @@ extension Configuration {
         reader.readAll()
         let check = ConfigurationCheck(reader.configuration)
         let errors = reader.errors + check.contradictions(leavingOut: reader.brokenKeys)
-        if errors.isEmpty {
-            return .ok(reader.configuration, notices: reader.notices + check.notices)
-        }
+        if errors.isEmpty { return .ok(reader.configuration, notices: reader.notices) }
         return .refused(errors)
     }
 

@@ -37,9 +37,6 @@ public struct Setting: Sendable {
     /// said.
     public let defaultVariables: [String]
 
-    /// What has to be built before the setting has an effect; nil when it has one.
-    public let awaits: String?
-
     let take: @Sendable (String, inout Configuration) throws(Refusal) -> Void
     let copy: @Sendable (Configuration, inout Configuration) -> Void
     private let show: @Sendable (Configuration) -> String
@@ -48,14 +45,13 @@ public struct Setting: Sendable {
         _ key: String, _ field: any WritableKeyPath<Configuration, Value> & Sendable,
         _ kind: SettingKind<Value>,
         in section: Section, change: Change, default words: String? = nil, example: String? = nil,
-        defaultVariables variables: [String] = [], awaits: String? = nil, help: String
+        defaultVariables variables: [String] = [], help: String
     ) {
         self.key = key
         self.section = section
         self.change = change
         self.help = help
         self.example = example
-        self.awaits = awaits
         allowed = kind.allowed
         defaultDescription = words
         defaultVariables = variables
@@ -80,9 +76,6 @@ public struct Setting: Sendable {
         let words = defaultDescription ?? (fixed.isEmpty ? "not set" : fixed)
         return defaultVariables.map { "$\($0) if set, else " }.joined() + words
     }
-
-    /// The paragraph for people, with what it lacks.
-    public var fullHelp: String { help + (awaits.map { " Without effect until \($0) is built." } ?? "") }
 
     /// What it takes for a new value to count, for people.
     public var changeText: String {

@@ -1,5 +1,4 @@
 internal import Consensus
-internal import FoundationEssentials
 internal import Supervision
 internal import Synchronization
 

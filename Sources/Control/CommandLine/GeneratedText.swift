@@ -1,5 +1,3 @@
-import Config
-
 /// What packages install besides the programs, made from the tables of commands and settings:
 /// `matriarch --generate NAME` prints it while the package is built.
 public enum GeneratedText: String, CaseIterable, Sendable {

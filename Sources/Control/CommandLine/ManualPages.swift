@@ -117,7 +117,7 @@ enum ManualPages {
             ".SH \(escaped(section.rawValue.uppercased()))\n"
                 + Setting.all.filter { $0.section == section }.map { setting in
                     let facts = "Default: \(setting.defaultText). Allowed: \(setting.allowed)."
-                    return item(setting.key, setting.fullHelp + " " + facts + " " + setting.changeText)
+                    return item(setting.key, setting.help + " " + facts + " " + setting.changeText)
                 }.joined()
         }
         return head + sections.joined() + seeAlso("matriarchd(8)", "matriarch(1)")

@@ -2,7 +2,6 @@ import Backup
 import Config
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Postgres
 import Supervision

@@ -1,7 +1,6 @@
 import Backup
 import Consensus
 import Control
-import FoundationEssentials
 import Platform
 import Postgres
 import Supervision

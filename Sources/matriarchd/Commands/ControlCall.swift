@@ -1,5 +1,4 @@
 import Control
-import FoundationEssentials
 import Supervision
 
 /// One request on the control socket, with the way back to its client.

@@ -1,7 +1,6 @@
 import Config
 import Consensus
 import Control
-import FoundationEssentials
 import Peers
 import Platform
 import Postgres

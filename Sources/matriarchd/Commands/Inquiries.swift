@@ -1,6 +1,5 @@
 import Config
 import Consensus
-import FoundationEssentials
 import Platform
 import Postgres
 import Supervision
