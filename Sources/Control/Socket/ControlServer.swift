@@ -34,8 +34,8 @@ public final class ControlServer {
     public static let clientLimit = 32
     /// Unread answers of one client; a client that does not read is cut off.
     public static let backlogLimit = 8 * 1024 * 1024
-    private static let requestTime: Int64 = 5_000_000_000
-    private static let flushTimeout: Int64 = 5_000_000_000
+    private static let requestTime = Duration.seconds(5)
+    private static let flushTimeout = Duration.seconds(5)
     private static let chunkBytes = 64 * 1024
 
     private final class Client {
@@ -180,7 +180,8 @@ public final class ControlServer {
             return finish(id, .tryAgain, reason: "the agent has \(Self.clientLimit) clients already")
         }
         setTimer(client, Self.requestTime) { [unowned self] in
-            finish(id, .usage, reason: "no whole request came within \(Self.requestTime / 1_000_000_000) s")
+            finish(
+                id, .usage, reason: "no whole request came within \(Self.requestTime.components.seconds) s")
         }
     }
 
@@ -253,8 +254,8 @@ public final class ControlServer {
         close(client.fd)
     }
 
-    private func setTimer(_ client: Client, _ after: Int64?, _ expired: @escaping () -> Void) {
+    private func setTimer(_ client: Client, _ after: Duration?, _ expired: @escaping () -> Void) {
         if let timer = client.timer { loop.cancel(timer) }
-        client.timer = after.map { loop.at(BootClock.now() + $0, expired) }
+        client.timer = after.map { loop.after($0, expired) }
     }
 }

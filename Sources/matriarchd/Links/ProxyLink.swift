@@ -8,9 +8,9 @@ import Supervision
 /// Keeps the proxy running and sends it routes. The proxy is a separate process, so sessions outlive this
 /// agent.
 final class ProxyLink {
-    /// The backoff before a failed proxy is started again, in nanoseconds. It doubles up to the longest.
-    private static let shortestPause: Int64 = 1_000_000_000
-    private static let longestPause: Int64 = 30_000_000_000
+    /// The backoff before a failed proxy is started again. It doubles up to the longest.
+    private static let shortestPause = Duration.seconds(1)
+    private static let longestPause = Duration.seconds(30)
 
     private let loop: EventLoop
     private let sidecar: Sidecar
@@ -105,11 +105,11 @@ final class ProxyLink {
     /// retried.
     private func restartIfGone() {
         guard !isLeaving, recheck == nil, client?.isConnected != true else { return }
-        recheck = loop.at(BootClock.now() + pause) { [weak self] in
+        recheck = loop.after(pause) { [weak self] in
             self?.recheck = nil
             self?.restartIfGone()
         }
-        pause = min(2 * pause, ProxyLink.longestPause)
+        pause = min(pause * 2, ProxyLink.longestPause)
         do { try sidecar.start() } catch { Log.error("the proxy can't be started: \(error)") }
     }
 
@@ -247,7 +247,7 @@ final class ProxyLink {
     /// all clients whose address the rules need. The seconds are counted one by one, since a machine that
     /// stood still has not seen the proxy be silent.
     private func awaitAnswer(seconds: Int) {
-        silence = loop.at(BootClock.now() + 1_000_000_000) { [weak self] in
+        silence = loop.after(.seconds(1)) { [weak self] in
             guard let self else { return }
             silence = nil
             guard !isLeaving, let process = client?.proxyProcess else { return }

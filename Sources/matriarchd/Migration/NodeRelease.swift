@@ -15,8 +15,8 @@ struct NodeRelease {
     private var instance: PostgresInstance { configuration.postgresInstance }
 
     /// The guard takes up to a minute to stop a Postgres that it still runs.
-    private static let guardTimeout: Int64 = 75_000_000_000
-    private static let proxyTimeout: Int64 = 3_000_000_000
+    private static let guardTimeout = Duration.seconds(75)
+    private static let proxyTimeout = Duration.seconds(3)
 
     /// Nil on a node without data.
     func member(of document: ClusterDocument) -> ReleasedMember? {
@@ -106,7 +106,7 @@ struct NodeRelease {
             guard let entry, let process = try ProcessHandle(entry) else { continue }
             for signal in [SIGTERM, SIGKILL] where !process.hasEnded {
                 try process.signal(signal)
-                _ = process.waitUntilGone(until: BootClock.now() + timeout)
+                _ = process.waitUntilGone(until: Deadline.after(timeout))
             }
         }
     }

@@ -5,10 +5,10 @@ import Supervision
 
 /// Reads the probes each second on the control thread, because a probe that hangs can't report that itself.
 final class HealthWatch {
-    private static let interval: Int64 = 1_000_000_000
+    private static let interval = Duration.seconds(1)
     /// While a probe is silent, so that `hang_timeout` is not overrun by a whole interval, and while a disk
     /// could fill within a few.
-    private static let closeInterval: Int64 = 200_000_000
+    private static let closeInterval = Duration.milliseconds(200)
     private static let tightBytes: UInt64 = 1 << 30
     /// An unchanged healthy state is reported once in this many intervals.
     private static let calmLooks = 10
@@ -57,7 +57,7 @@ final class HealthWatch {
         let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
         space.hurry(isTight)
         let interval = isSilent || isTight ? HealthWatch.closeInterval : HealthWatch.interval
-        loop.at(BootClock.now() + interval) { [weak self] in self?.look() }
+        loop.after(interval) { [weak self] in self?.look() }
         untold += 1
         let isNews = !report.isCalm || !wasCalm || report.disk?.percent != toldPercent
         guard isNews || untold >= HealthWatch.calmLooks else { return }

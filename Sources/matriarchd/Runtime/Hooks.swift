@@ -86,7 +86,7 @@ final class Hooks {
             hasBegun = true
             promotion()
         }
-        loop.at(Deadline.after(configuration.hookTimeout), begin)
+        loop.after(configuration.hookTimeout, begin)
         call(.beforePromote, configuration, term: term, then: begin)
     }
 

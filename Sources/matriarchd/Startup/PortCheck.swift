@@ -5,9 +5,9 @@ import Platform
 /// Tests the ports of Postgres and the proxy, so that a port in use stops the node's start and not its first
 /// failover.
 struct PortCheck {
-    /// How long an exiting Postgres or proxy may still hold its port, in nanoseconds.
-    private static let timeout: Int64 = 3_000_000_000
-    private static let pollInterval: Int64 = 50_000_000
+    /// How long an exiting Postgres or proxy may still hold its port.
+    private static let timeout = Duration.seconds(3)
+    private static let pollInterval = Duration.milliseconds(50)
 
     let configuration: Configuration
 
@@ -21,12 +21,12 @@ struct PortCheck {
     }
 
     private func require(_ setting: String, _ port: Int) throws(StartError) {
-        let end = BootClock.now() + PortCheck.timeout
+        let end = Deadline.after(PortCheck.timeout)
         while let obstacle = configuration.obstacle(to: setting, port) {
             guard obstacle.isInUse, BootClock.now() < end else {
                 throw StartError("\(obstacle.text): \(obstacle.remedy)")
             }
-            BootClock.sleep(nanoseconds: PortCheck.pollInterval)
+            Deadline.pause(PortCheck.pollInterval)
         }
     }
 }
