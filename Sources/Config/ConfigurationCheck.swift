@@ -68,7 +68,7 @@ struct ConfigurationCheck {
         return found
     }
 
-    /// Why this node, which has no peers, could never found a cluster.
+    /// Why this node, which has no peers, could never bootstrap a cluster.
     func obstacleToBootstrap() -> ConfigurationError? {
         guard configuration.peers.isEmpty else { return nil }
         if configuration.nodeKind == .witness {
@@ -200,7 +200,7 @@ struct ConfigurationCheck {
 }
 
 extension Configuration {
-    /// Why this node could never found a cluster though it is alone; nil when it could, or has peers.
+    /// Why this node could never bootstrap a cluster though it is alone; nil when it could, or has peers.
     ///
     /// No reason to refuse the settings of a member: it goes by what the cluster says.
     public var obstacleToBootstrap: ConfigurationError? { ConfigurationCheck(self).obstacleToBootstrap() }

@@ -5,7 +5,7 @@ public enum Quantity {
     private struct Unit {
         let name: String
         let factor: Int64
-        /// Less than so many are shown in a smaller unit: who times failovers writes 60s, not 1min.
+        /// A smaller count is shown in a smaller unit: timeouts are written as 60s, not 1min.
         var from: Int64 = 1
     }
 
@@ -23,7 +23,7 @@ public enum Quantity {
         Unit(name: "kB", factor: 1 << 10), Unit(name: "B", factor: 1),
     ]
 
-    /// What is longer is a slip of the pen. Settings have bounds of their own, all of them lower.
+    /// A longer duration is a typing error. Settings have bounds of their own, all of them lower.
     public static let longest = Duration.seconds(3650 * 86_400)
 
     /// A duration as people write it on the command line; nil when it is none, or longer than `longest`.
@@ -52,7 +52,7 @@ public enum Quantity {
     }
 
     /// A missing unit is refused (except for 0): `lease_duration = 5` may mean seconds or milliseconds, and
-    /// to guess wrong is to lose either the lease or the patience.
+    /// a wrong guess would make a timeout a thousand times too short or too long.
     private static func amount(_ text: String, in units: [Unit], example: String) throws(Refusal) -> Int64 {
         let number = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
         let name = text.dropFirst(number.count).drop { $0 == " " }

@@ -31,24 +31,24 @@ public struct HTTPReport: Sendable {
     public var checks = Checks()
     /// BootClock time until which this primary may go on without a majority; `.min` on any other node.
     public var leaseUntil = Int64.min
-    /// How long a fresh one lasts.
+    /// The duration of a new lease.
     public var leaseSeconds = 5.0
     public var probes: ProbeSilence?
     public var takeovers = Takeovers()
     public var proxy: ProxyFigures?
     /// Nil while nothing is copied to this node.
     public var copied: (bytes: UInt64, total: UInt64)?
-    /// Why things are as they are; worked out only for who asks. Nil before the first report.
+    /// The answer of `/explain`, computed on request. Nil before the first report.
     public var explain: (@Sendable () -> Explanation)?
-    /// The cluster-wide settings, worked out only for who asks; nil while this node is in no cluster.
+    /// The cluster-wide settings, computed on request; nil while this node is in no cluster.
     public var config: @Sendable () -> PatroniConfig? = { nil }
-    /// Put in by whoever samples Postgres; nil while it can't be asked.
+    /// The last sample of Postgres' statistics; nil while it can't be queried.
     public var statistics: PostgresStatistics?
     /// The newest that this node recorded, oldest first.
     public var events: [any ShownEvent] = []
     /// The same of all members, as far as this node has heard: each takeover told as one.
     public var news: [any ShownEvent] = []
-    /// Somebody looks at the page: the others' news are wanted.
+    /// Called when the page is requested, so that the other members' events are gathered.
     public var onLook: (@Sendable () -> Void)?
     /// The HTTP port that members of this cluster have.
     public var port: UInt16 = 5500
@@ -122,7 +122,7 @@ public struct HTTPReport: Sendable {
     /// The local Postgres runs and answers.
     var isRunning: Bool { role != .witness && Self.isRunning(state, role) }
 
-    /// Who is fenced or joins has a Postgres that runs only as a standby.
+    /// The Postgres of a fenced or joining member counts as running only if it is a standby.
     static func isRunning(_ state: MemberState, _ role: MemberRole) -> Bool {
         switch state {
         case .started: true

@@ -10,7 +10,7 @@ public final class HTTPServer {
     public static let connectionLimit: UInt32 = 256
     /// So many of them from one address: a client that forgets to close does not keep the others' checks out.
     public static let connectionsPerAddress: UInt32 = 64
-    /// So many of them may wait for a place in the log: half of what one address may have.
+    /// The most requests that may wait for an LSN: half of the connections that one address may have.
     public static let waitingLimit = 32
     /// A connection without progress for so many seconds is closed.
     public static let idleSeconds: UInt32 = 10
@@ -53,7 +53,7 @@ public final class HTTPServer {
     ///   - listen: `*` for all of IPv4 and IPv6, or one numeric address.
     ///   - inherited: listening sockets of a previous agent. Those at other addresses are closed.
     ///   - isPaused: clients wait in the kernel's queue until `resume`.
-    ///   - log: asked for places in the log; called on the server's threads, MUST not block.
+    ///   - log: answers requests for LSNs; called on the server's threads, MUST not block.
     ///   - report: the newest report; called on the server's threads, MUST not block.
     public init(
         listen: String, port: UInt16, inherited: [Int32] = [], isPaused: Bool = false, log: LogSource? = nil,

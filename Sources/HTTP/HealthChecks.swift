@@ -22,8 +22,8 @@ struct HealthCheck {
         return request["lag"].map { isWithin($0, report.lagBytes) } ?? true
     }
 
-    /// Its copy is one of those that acknowledged commits count on. Who receives nothing may have been left
-    /// out since it last heard.
+    /// It is a synchronous standby. One that is not streaming may have been dropped from the synchronous
+    /// set since its last heartbeat.
     var isCounted: Bool { isReplica && isStreaming && report.copy != .uncounted }
     /// It has every acknowledged commit.
     var isSynchronous: Bool { isReplica && isStreaming && report.copy == .required }
@@ -38,7 +38,7 @@ struct HealthCheck {
 
     private var isStreaming: Bool { report.replicationState == "streaming" }
 
-    /// A limit that nobody can read, or a lag that nobody knows, is no promise.
+    /// An unreadable limit or an unknown lag fails the check.
     private func isWithin(_ text: String, _ lag: UInt64?) -> Bool {
         guard let limit = Self.bytes(text), let lag else { return false }
         return lag <= limit

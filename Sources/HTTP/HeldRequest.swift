@@ -36,7 +36,7 @@ final class HeldRequest: Sendable {
     }
 }
 
-/// Those that wait now: no more than leave room for checks, and none when the server stops.
+/// The waiting requests. Their limit leaves room for checks, and all are answered when the server stops.
 final class HeldRequests: Sendable {
     private struct State {
         var requests: [ObjectIdentifier: HeldRequest] = [:]

@@ -2,7 +2,7 @@ public import Supervision
 
 /// Asks for the LSN of this node: up to where a primary has written, or a standby has replayed.
 public struct LogQuestion: Hashable, Sendable {
-    /// Answered as soon as this place is reached; nil asks for the place as it is.
+    /// The request is answered when this LSN is reached; nil asks for the current LSN.
     public let target: LSN?
     /// `BootClock` time.
     public let deadline: Int64
@@ -14,7 +14,7 @@ public typealias LogSource =
 
 /// `/lsn` and `/lsn/wait`: reading one's own writes from a standby.
 enum LogPlace {
-    /// For the place as it is: Postgres answers at once or hangs.
+    /// The timeout for the current LSN, which Postgres gives at once unless it hangs.
     private static let timeout: Int64 = 2_000_000_000
     private static let (usual, longest): (Int64, Int64) = (5_000_000_000, 60_000_000_000)
 

@@ -51,7 +51,7 @@ extension Page {
         }
     }
 
-    /// In a region with a relay only that one has the log from the primary.
+    /// In a region with a cascading standby, only that one streams from the primary.
     private func upstream(_ line: StatusReport.Line) -> String? { line.upstream ?? report.status.primary }
 
     private func role(_ line: StatusReport.Line, _ isPrimary: Bool) -> String {

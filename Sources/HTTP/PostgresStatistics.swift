@@ -7,7 +7,7 @@ public struct PostgresStatistics: Sendable {
     /// One question's rows, and how long it took in nanoseconds.
     public typealias Answer = (rows: [[String?]], took: Int64)
 
-    /// Who receives the log from this Postgres; keys are the view's columns.
+    /// A row of `pg_stat_replication`; the keys are the view's columns.
     struct Receiver: Encodable, Equatable, Sendable {
         let user: String?
         let name: String?

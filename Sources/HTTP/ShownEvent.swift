@@ -4,7 +4,7 @@ public import Supervision
 public protocol ShownEvent: Encodable, Sendable {
     /// ISO 8601.
     var time: String { get }
-    /// Who recorded it.
+    /// The node that recorded it.
     var node: String { get }
     /// The raw value of an `EventKind`, or a kind that only a newer agent knows.
     var kind: String { get }

@@ -68,7 +68,7 @@ extension Translation {
         suggest("bootstrap_expect", "1", "On the primary ONLY, until it has been adopted")
     }
 
-    /// Postgres waits for the standbys in `synchronous_standby_names` however long they are away.
+    /// Postgres waits for the standbys in `synchronous_standby_names` however long they are down.
     mutating func setStrictMode(from origin: String) {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(

@@ -43,7 +43,7 @@ enum CommandLineProgram {
         return .configuration
     }
 
-    /// Compares what a habit of another tool assumes with the cluster, before the command runs.
+    /// Compares what a command of patronictl or repmgr assumes with the cluster, before the command runs.
     private static func settleAndRun(
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
     ) -> ExitCode {

@@ -8,10 +8,10 @@ public struct Story: Hashable, Codable, Sendable {
     /// What went before it and came of it, oldest first.
     public var events: [LoggedEvent]
 
-    /// For how long nobody took writes, as far as the opening tells.
+    /// The write downtime, as the sum of the opening's phases.
     public var milliseconds: Double { opening.phases.reduce(0) { $0 + $1.milliseconds } }
 
-    /// Who was primary before; nil when nobody was, or the same.
+    /// The former primary; nil when there was none, or it was the same member.
     public var former: String? { opening.former }
 
     /// In one sentence.
@@ -79,7 +79,7 @@ extension LoggedEvent {
         .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled,
     ]
 
-    /// Nothing that anybody has to know of when all went well.
+    /// Whether the event can be left out when a takeover went well.
     public var isRoutine: Bool {
         (level == "info" || level == "notice") && !Self.weighty.contains(where: isOf)
     }
@@ -107,7 +107,7 @@ extension LoggedEvent {
         return merged
     }
 
-    /// Two clocks that somebody looks after differ by less.
+    /// Two synchronized clocks differ by fewer seconds than this.
     private static let clockError = 1.0
 
     private static func key(_ head: (LoggedEvent, Double)?, _ least: UInt64) -> (UInt64, Double, String) {

@@ -35,7 +35,7 @@ public struct UsageError: Error, Equatable, CustomStringConvertible {
 
 public enum ArgumentParser {
     /// Reads the arguments after the program's name. Flags may stand before, between and after a command's
-    /// words. What is none of our commands may be a habit from patronictl or repmgr.
+    /// words. A command line that is none of ours may be one of patronictl or repmgr.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         do { return try parseOwn(arguments) } catch {
             guard let translation = try ForeignCommandTranslation.of(arguments) else { throw error }

@@ -1,5 +1,5 @@
 /// What users of patronictl and repmgr type. Only a command line that our own table refuses is looked up
-/// here, so no habit changes the meaning of one of our commands.
+/// here, so no entry changes the meaning of one of our commands.
 enum ForeignCommandTable {
     static let all = adding(patroniFlags, to: patroni) + adding(repmgrFlags, to: repmgr) + [logs]
 

@@ -5,11 +5,11 @@ struct ForeignCommandTranslation {
 
     private typealias Given = (flag: ForeignCommand.Flag, spelling: String, value: String?)
 
-    /// A command line as one habit reads it.
+    /// A command line as one `ForeignCommand` reads it.
     private struct Reading {
         var words: [String] = []
         var foreign: [Given] = []
-        /// Flags that the habit does not know, with their values. Our parser judges them.
+        /// Flags that the foreign command does not have, with their values. Our parser checks them.
         var others: [String] = []
 
         init(_ arguments: [String], flags: [ForeignCommand.Flag]) {

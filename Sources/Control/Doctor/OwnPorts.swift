@@ -4,7 +4,7 @@ import Platform
 
 /// Why a program of ours could not listen on a port of the settings.
 public struct PortObstacle: Sendable {
-    /// Whether somebody listens there; else the address is at fault.
+    /// Whether another process listens there; otherwise the address is wrong.
     public let isInUse: Bool
     /// Which setting, which address, and the reason.
     public let text: String

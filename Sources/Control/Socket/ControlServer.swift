@@ -6,7 +6,7 @@ public struct ControlRequestID: Hashable, Sendable {
     let number: UInt64
 }
 
-/// Who asks, as the kernel knows it.
+/// The client's credentials, as the kernel reports them.
 public struct ControlCredentials: Hashable, Sendable {
     public let uid: UInt32
     public let pid: Int32

@@ -24,7 +24,7 @@ struct RestoreProcess {
         }
     }
 
-    /// Who the restored files belong to.
+    /// The owner of the restored files.
     let user: ServiceUser
     private let wasRoot = geteuid() == 0
 

@@ -41,7 +41,7 @@ struct RestoreWork {
     /// Creates the directory. A backup that is copied stays if the work fails by itself, since it may have
     /// taken hours; otherwise all is taken back.
     ///
-    /// - Parameter work: gets what to ask whether it shall go on.
+    /// - Parameter work: gets a function that says whether it may continue.
     func run(log: String, _ work: (_ isWanted: () -> Bool) throws -> Void) throws {
         try process.asOperator {
             try destination.checkEmpty()

@@ -43,7 +43,7 @@ struct AccountCommand: Subcommand {
         let request = AccountRequest(.endSessions, role)
         let agent = AgentAccounts(conversation, holdTime: .zero)
         for member in conversation.status()?.members ?? [] where member.role == .replica {
-            // This request may be repeated, and a standby may serve readers while its agent is away.
+            // This request may be repeated, and a standby may serve readers while its agent is down.
             if asksAgent, (try? agent.perform(request, on: member.name)) != nil { continue }
             do throws(PostgresError) {
                 _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)

@@ -8,7 +8,7 @@ import Supervision
 /// Takes backups, one at a time, and keeps the document's record of them, while this member is the open
 /// primary (docs/internals/backup.md).
 final class BackupKeeper {
-    /// An operator's wish for a backup. Whoever waits for it asks with the same ticket until it has ended.
+    /// An operator's request for a backup. The client polls with the same ticket until it has ended.
     struct Ticket: Codable {
         let id: String
         let kind: BackupCatalog.Kind
@@ -60,7 +60,7 @@ final class BackupKeeper {
     private let loop: EventLoop
 
     private var primaryState: PrimaryState?
-    /// They outlive a duty until their processes are gone, so that no two run at once.
+    /// The jobs outlive `primaryState` until their processes are gone, so that no two run at once.
     private var backup: BackgroundJob?
     private var backupProgress = Published(BackupProgress(.starting))
     private var reading: BackgroundJob?
@@ -100,7 +100,7 @@ final class BackupKeeper {
         follow()
     }
 
-    /// Somebody has found the repository to differ from the record.
+    /// Reads the repository again, since a member has found that it differs from the record.
     func readAgain() {
         guard primaryState?.readAt != nil else { return }
         primaryState?.readAt = 0

@@ -14,7 +14,7 @@ final class VerifyJob {
     private let repository: String?
     private let wasPrimary: Bool
     private var outcome: VerifyNews?
-    /// Who has asked for this test.
+    /// The tickets of the requests for this test.
     var tickets: Set<String> = []
 
     init(node: any NodeView, loop: EventLoop) {

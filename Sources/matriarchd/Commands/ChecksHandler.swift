@@ -37,7 +37,7 @@ final class ChecksHandler {
     /// What a new round finds on all members, for `doctor`.
     func findings(_ done: @escaping ([Finding]) -> Void) {
         collect(from: node.status().members, .round) { checks in
-            // The status tells of a member that is away or does not do its work.
+            // The status already reports a member that is unreachable or not serving.
             let told: [ReadinessCheck] = [.agent, .role, .pending, .postgres, .state]
             let failing = checks.filter { check in
                 check.group == MemberCheck.readiness && !check.isPassing

@@ -110,7 +110,7 @@ final class SettingsHandler {
         }
         let proposal = SettingsProposal(change, security: node.document?.security)
         peers.askAll([node.me] + peers.others, PeerRequests.trial, proposal, within: Self.timeout) { [self] in
-            // A witness has no Postgres to test with. This member's own objection is told first.
+            // A witness has no Postgres to test with. This member's own refusal is reported first.
             let own = $0.all.filter { $0.member == node.me && node.configuration.nodeKind == .data }
             let others = $0.all.filter { $0.member != node.me && node.dataMembers.contains($0.member) }
             conclude(

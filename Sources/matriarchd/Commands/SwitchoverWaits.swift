@@ -5,7 +5,7 @@ import Supervision
 /// Asks the node for a switchover, and asks again for a bounded time while what is in the way ends by itself.
 /// Commands, SIGUSR1 and the schedule all come here.
 final class SwitchoverWaits {
-    /// One wish for a switchover, until its last answer.
+    /// One request for a switchover, until its last answer.
     final class Wish {
         let command: Command
         /// False when the first answer is the last.
@@ -17,7 +17,7 @@ final class SwitchoverWaits {
 
         fileprivate let done: (CommandAnswer) -> Void
         fileprivate let began = Agent.now()
-        /// The primary that the wish is about.
+        /// The primary that the request is about.
         fileprivate var primary: MemberID?
         fileprivate var wasPrimaryOnRecord = false
         /// The last line's reason without its numbers, which change with each answer.
@@ -36,7 +36,7 @@ final class SwitchoverWaits {
     private let node: any NodeView
     private let loop: EventLoop
     private let backups: BackupHandler
-    /// Records that a wish was given up.
+    /// Records that a request was given up.
     var tell: (String) -> Void = { _ in }
 
     init(node: any NodeView, loop: EventLoop, backups: BackupHandler) {
@@ -103,7 +103,7 @@ final class SwitchoverWaits {
         return wish.primary == node.me && !wish.wasPrimaryOnRecord
     }
 
-    /// The target, or one of the standbys if none is named, when only members that are away could take over.
+    /// The target, or one of the standbys if none is named, when only unreachable members could take over.
     private func absentee(for wish: Wish) -> String? {
         var target: String?
         switch wish.command {

@@ -17,7 +17,7 @@ struct LocalDifferences {
     private let local: Credentials
     private var lastCompared: ClusterValues?
     private var told: [Difference] = []
-    /// A password that was rotated differs from its file by the operator's wish, which needs no report.
+    /// A password that was rotated differs from its file on purpose, which needs no report.
     private var isReplicationRotated: Bool
 
     /// The values of the committed document that are compared.
@@ -65,7 +65,7 @@ struct LocalDifferences {
         cluster.operatorRole = now.credentials.operatorRole
         cluster.adminRole = now.credentials.adminRole
         cluster.replicationRole = now.credentials.replicationRole
-        // A default is nobody's wish, but for the region in which this node is to be.
+        // A default that differs is not reported, except for this node's region.
         let changes = configuration.changes(to: cluster).filter {
             configuration.isSet($0.key) || $0.key == "region"
         }

@@ -6,7 +6,7 @@ import Platform
 import Supervision
 
 /// The agent while a disk of its node is not mounted: it touches no directory and talks to no member, and
-/// says why to whoever asks.
+/// gives the reason over HTTP and on the control socket.
 final class DiskWait: ControlServerDelegate {
     enum Outcome {
         /// The agent is to be executed again: the settings' defaults may depend on what the disk holds.

@@ -5,7 +5,7 @@ import Postgres
 import Supervision
 
 /// `upgrade rollback`: the reserve tries the cluster's present settings and access rules with the old version
-/// before the leader is asked to stop anything. It may have been away when they were set.
+/// before the leader is asked to stop anything. It may have been down when they were set.
 final class RollbackHandler {
     private static let trialTimeout = Duration.seconds(12)
 
