@@ -32,13 +32,9 @@ public struct RestoreDestination {
     /// - Throws: when it is in or above one of the member's directories.
     public func checkApart(from instance: PostgresInstance, and others: [String]) throws {
         let data = instance.dataDirectory
-        let beside = [
-            instance.previousDirectory, instance.unfinishedDirectory, instance.adoptedDirectory,
-            instance.tornMarker, instance.divergedDirectory, instance.keptDirectory, data + ".verify",
-        ]
         let own = [data, data + "/pg_wal", instance.walDirectory ?? data, instance.runtimeDirectory]
-        for other in (own + beside + others + Tablespace.linked(from: data).map(\.path)).map(Restore.resolved)
-        {
+        let tablespaces = Tablespace.linked(from: data).map(\.path)
+        for other in (own + instance.pathsBesideData + others + tablespaces).map(Restore.resolved) {
             let (mine, theirs) = (path.split(separator: "/"), other.split(separator: "/"))
             guard mine.starts(with: theirs) || theirs.starts(with: mine) else { continue }
             throw BackupError(

@@ -44,7 +44,7 @@ public struct Verify: Sendable {
         (self.instance, self.member, self.diskLimit) = (instance, member, diskLimit)
     }
 
-    private var directory: String { instance.dataDirectory + ".verify" }
+    private var directory: String { instance.directory(of: .verify) }
 
     /// Whether a test that was killed has left its files.
     public var hasLeftovers: Bool { Files.exists(directory) }

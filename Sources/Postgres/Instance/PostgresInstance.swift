@@ -93,6 +93,20 @@ public struct PostgresInstance: Hashable, Sendable {
     /// Where release 0.2 kept this node's own configuration during a rewind or a clone.
     package var keptDirectory: String { dataDirectory + ".wal" }
 
+    /// What runs in a directory of its own beside the data directory. The agent removes that afterwards.
+    package enum Scratch: String, CaseIterable { case verify, rehearsal, upgrade }
+
+    package func directory(of scratch: Scratch) -> String { "\(dataDirectory).\(scratch)" }
+
+    /// The paths beside the data directory that the agent writes or removes.
+    package var pathsBesideData: [String] {
+        [
+            previousDirectory, unfinishedDirectory, adoptedDirectory, tornMarker, divergedDirectory,
+            keptDirectory,
+        ]
+            + Scratch.allCases.map(directory(of:))
+    }
+
     /// Connection parameters of the agent's own role over the unix socket.
     ///
     /// They turn session libraries off: a library that fails must not lock out the role that can remove it.

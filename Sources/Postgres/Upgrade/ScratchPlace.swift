@@ -10,8 +10,8 @@ struct ScratchPlace {
 
     private static let endTimeout = Duration.seconds(60)
 
-    init(_ name: String, beside member: PostgresInstance) {
-        (directory, sockets) = ("\(member.dataDirectory).\(name)", "\(member.runtimeDirectory)/\(name)")
+    init(_ scratch: PostgresInstance.Scratch, beside member: PostgresInstance) {
+        (directory, sockets) = (member.directory(of: scratch), "\(member.runtimeDirectory)/\(scratch)")
         logDirectory = member.logDirectory
     }
 

@@ -41,7 +41,7 @@ public struct UpgradeCheck: Sendable {
         (self.instance, self.hasBackups, self.diskLimit) = (instance, hasBackups, diskLimit)
     }
 
-    var place: ScratchPlace { ScratchPlace("rehearsal", beside: instance) }
+    var place: ScratchPlace { ScratchPlace(.rehearsal, beside: instance) }
 
     /// An agent has ended in the middle of a check.
     public var hasLeftovers: Bool { Files.exists(place.directory) }

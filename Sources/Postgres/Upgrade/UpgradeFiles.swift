@@ -15,7 +15,7 @@ struct UpgradeFiles {
         let programs: String
     }
 
-    var place: ScratchPlace { ScratchPlace("upgrade", beside: instance) }
+    var place: ScratchPlace { ScratchPlace(.upgrade, beside: instance) }
     var newData: String { place.directory + "/new" }
     /// Holds nothing but the settings with which pg_upgrade starts the old data.
     var oldSettings: String { place.directory + "/old" }
