@@ -87,7 +87,7 @@ import Testing
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
         report.members[1].checks = .init(total: 3, failing: ["vm"])
         #expect(report.findings.map(\.text) == ["state started, failing checks: vm"])
-        #expect(report.findings.first?.remedy?.hasSuffix("/flycheck/vm") == true)
+        #expect(report.findings.first?.remedy == "matriarch checks pg2")
     }
 
     /// The answer was a minute on its way back, which is nobody's wrong clock.

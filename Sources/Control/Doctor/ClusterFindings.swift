@@ -101,12 +101,9 @@ extension StatusReport {
             let text = failing.isEmpty ? reason : "state \(member.state.rawValue): \(reason)"
             let severity = isKeptBehind && failing.isEmpty ? Finding.Severity.note : .warning
             found.append(finding(severity, "member", text, "matriarch explain \(member.name)"))
-        } else if let first = failing.first {
+        } else if !failing.isEmpty {
             let text = "state \(member.state.rawValue), failing checks: \(failing.joined(separator: ", "))"
-            let host = member.address.contains(":") ? "[\(member.address)]" : member.address
-            let remedy =
-                "see the details on its http_port: curl http://\(host):5500/flycheck/\(first)"
-            found.append(finding(.warning, "member", text, remedy))
+            found.append(finding(.warning, "member", text, "matriarch checks \(member.name)"))
         }
         if !isKeptBehind, let lag = member.lagBytes, lag > StatusReport.farBehind {
             found.append(
