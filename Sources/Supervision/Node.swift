@@ -372,7 +372,7 @@ public struct Node: Sendable {
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
-        case .maintainSlots(let care): beginSlotRound(care)
+        case .tendSlots(let care): beginSlotRound(care)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
             .upgrade:
             break
@@ -414,7 +414,7 @@ public struct Node: Sendable {
         case .clone: concludeClone(outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)
-        case .maintainSlots:
+        case .tendSlots:
             slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
             if outcome.hasLostHold { recordLostHold() }
         case .archive: concludeArchiveRound(outcome)

@@ -36,7 +36,7 @@ extension Rule {
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
         changeCascades, mendSlots,
         enforceAddresses, noteAliases, endAliases, beginAliases,
-        noteCertificates, stepTLS, retireKeys, retirePasswords, maintainUpgrade, maintainArchive,
+        noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive,
         leaveUnready,
         primary,
         // A standby that a restart makes ready is restarted.
@@ -53,6 +53,6 @@ extension Rule {
         awaitStandby, closeGate, awaitSettled, awaitPrimaryWord, markRewinding, diverged,
         // A standby follows the primary.
         aheadOfPrimary, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
-        configureStandby, maintainSlots, fetchSlots, loadSlots, standby,
+        configureStandby, tendSlots, fetchSlots, loadSlots, standby,
     ]
 }

@@ -77,7 +77,7 @@ extension Instance {
     func hold(_ hold: ArchiveHold) throws -> PostgresOutcome {
         var care = SlotCare([])
         care.archiveHold = hold
-        let outcome = attempt(.maintainSlots(care))
+        let outcome = attempt(.tendSlots(care))
         #expect(outcome.result == .done)
         return outcome
     }

@@ -99,7 +99,7 @@ import Testing
                 try a.perform(.configure(a.configuration(asPrimary: true)))
                 // By the agent that has seen the right one, too.
                 let configure = PostgresOrder.configure(a.configuration(asPrimary: true))
-                for order in [configure, .maintainSlots(SlotCare([]))] {
+                for order in [configure, .tendSlots(SlotCare([]))] {
                     try a.sql("alter role repluser password 'other'")
                     try a.perform(order)
                     _ = try a.openRemote("repluser", Instance.credentials.replicationPassword)

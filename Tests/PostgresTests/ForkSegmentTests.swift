@@ -38,7 +38,7 @@ import Testing
 
     private static func expectToFollow(_ source: Instance, _ behind: Instance) throws {
         try #require(try !source.context.wal.hasSegment(of: 2))
-        try source.perform(.maintainSlots(SlotCare([])))
+        try source.perform(.tendSlots(SlotCare([])))
         try behind.perform(.follow(behind.upstream(source, timeline: 3)))
         _ = try waitFor("all rows arrive") {
             try behind.sql("select sum(value) from mark") == "6" && behind.report.position?.timeline == 3

@@ -179,7 +179,7 @@ import Testing
         func round(_ joined: [String], reached: Bool = true) throws -> String {
             let here = reached ? try primary.position : nil
             let goals = joined.map { SlotGoal(slot: $0, reached: here, streamsElsewhere: true) }
-            return try primary.complete(.maintainSlots(SlotCare(goals)))
+            return try primary.complete(.tendSlots(SlotCare(goals)))
         }
         #expect(try round([member], reached: false) == "")
         #expect(try round([member]).contains("slot b is dropped"))

@@ -223,7 +223,7 @@ private func restart(_ b: Instance, following a: Instance) throws {
 }
 
 private func tended(_ node: Instance, _ care: SlotCare = SlotCare([])) throws -> SlotReport {
-    let outcome = node.attempt(.maintainSlots(care))
+    let outcome = node.attempt(.tendSlots(care))
     if let reason = outcome.reason { throw OrderFailed(node: "\(node.member.id)", reason: reason) }
     return try #require(outcome.slots)
 }

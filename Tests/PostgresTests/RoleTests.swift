@@ -69,10 +69,10 @@ import Testing
                 try a.found()
                 var configuration = a.configuration(asPrimary: true)
                 configuration.credentials.replicationPassword = "rotated"
-                #expect(try a.notes(of: [.configure(configuration), .maintainSlots(SlotCare([]))]) == [])
+                #expect(try a.notes(of: [.configure(configuration), .tendSlots(SlotCare([]))]) == [])
                 #expect(a.letsIn("repluser", "rotated"))
                 try a.sql("alter role repluser password 'by hand'")
-                #expect(try a.notes(of: [.maintainSlots(SlotCare([]))]).joined().contains("changed by hand"))
+                #expect(try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("changed by hand"))
                 #expect(a.letsIn("repluser", "rotated"))
             }
         }
@@ -106,7 +106,7 @@ import Testing
                     #expect(try b.postgres.openSession(until: deadline).user == "The boss")
                     try b.perform(.configure(b.configuration(asPrimary: false)))
                     #expect(
-                        try a.notes(of: [.maintainSlots(SlotCare([]))]).joined().contains("may log in as"))
+                        try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("may log in as"))
                     waitUntil("the standby takes the role") { (try? b.open()) != nil }
                 }
                 #expect(try files.map { try Files.readText($0) } == before)
@@ -168,7 +168,7 @@ extension Instance {
     }
 
     fileprivate func maintainAsNewAgent(_ configuration: ManagedConfiguration) throws -> [String] {
-        try notes(of: [.configure(configuration), .maintainSlots(SlotCare([]))], verified: Verified())
+        try notes(of: [.configure(configuration), .tendSlots(SlotCare([]))], verified: Verified())
     }
 
     /// Carries orders out that must succeed, and returns what they report to the operator.

@@ -97,7 +97,7 @@ enum EffectText {
         case .rewind(let plan):
             "rewind to \(plan.source.member) as \(plan.source.applicationName), \(plan.divergence);"
                 + " siblings \(names(plan.siblings.map(\.member)))"
-        case .maintainSlots(let care): text(care)
+        case .tendSlots(let care): text(care)
         case .archive(let plan): "archive from \(plan.from?.description ?? "the hold")"
         case .makeRoom(let plan):
             "make room on \(plan.path)" + (plan.checkpoints ? ", checkpoint" : "")

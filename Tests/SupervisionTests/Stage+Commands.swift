@@ -248,7 +248,7 @@ extension Stage {
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
-        case .configure, .maintainSlots, .fetchSlots, .checkpoint, .archive, .makeRoom: break
+        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom: break
         }
     }
 
@@ -268,7 +268,7 @@ extension Stage {
             let start = Position(timeline: 1, lsn: LSN(0x900_0000))
             (postgres.systemIdentifier, postgres.position, postgres.settled) = (8, start, start)
         case .tidy: postgres.upgrade = nil
-        case .maintain: break
+        case .tend: break
         }
     }
 

@@ -138,7 +138,7 @@ enum Describe {
         case .clone(let plan): "clone from \(plan.source.member)"
         case .rewind(let plan): "rewind to \(plan.source.member), \(plan.divergence)"
         case .configure(let configuration): "configure, synchronous \(configuration.synchronousStandbys)"
-        case .maintainSlots: "tend slots"
+        case .tendSlots: "tend slots"
         case .fetchSlots: "fetch slots"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"

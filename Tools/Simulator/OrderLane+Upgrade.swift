@@ -34,7 +34,7 @@ extension OrderLane {
                 if files?.stage.step.barsOldData == true { begin(plan) }
                 done(.done)
             }
-        case .maintain: after(takes) { [self] in done(postgres.isWritable ? .done : .failed("no primary")) }
+        case .tend: after(takes) { [self] in done(postgres.isWritable ? .done : .failed("no primary")) }
         case .tidy:
             if files?.stage.step.barsOldData == true { return done(.failed("pg_upgrade is not undone yet")) }
             if files != nil { postgres.upgrade = nil }

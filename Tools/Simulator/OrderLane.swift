@@ -86,7 +86,7 @@ final class OrderLane {
         case .checkpoint: checkpoint(done)
         case .upgrade(let plan): upgrade(plan, job, done)
         case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
-        case .maintainSlots(let care):
+        case .tendSlots(let care):
             after(.milliseconds(2)) { [self] in
                 postgres.maintain(care.archiveHold)
                 done(.done)

@@ -46,7 +46,7 @@ extension OperationContext {
             try verified.cloneFiles.withLock { _ in try Clone(plan: plan, context: self).run() }
         case .rewind(let plan): try Rewind(plan: plan, context: self).run()
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
-        case .maintainSlots(let care):
+        case .tendSlots(let care):
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor): try Checkpoint(successor: successor).run(in: self)

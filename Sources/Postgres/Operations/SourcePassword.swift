@@ -39,7 +39,7 @@ struct SourcePassword {
             plan.source = settled(plan.source)
             return .fetchSlots(plan)
         case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .promote, .configure,
-            .maintainSlots, .checkpoint, .archive, .makeRoom, .upgrade:
+            .tendSlots, .checkpoint, .archive, .makeRoom, .upgrade:
             return order
         }
     }

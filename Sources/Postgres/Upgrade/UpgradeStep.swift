@@ -24,7 +24,7 @@ struct UpgradeStep {
         case .relink(let member): try alone { try relink(from: member) }
         case .install: try alone(install)
         case .tidy: try alone { if try files.record(of: plan) != nil { try files.discard() } }
-        case .maintain(let analyzes, let policy): try maintain(analyzes: analyzes, policy)
+        case .tend(let analyzes, let policy): try maintain(analyzes: analyzes, policy)
         }
     }
 

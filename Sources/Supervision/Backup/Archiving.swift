@@ -55,7 +55,7 @@ struct Archiving: Sendable {
 }
 
 extension Rule {
-    static let maintainArchive = Rule(
+    static let tendArchive = Rule(
         name: "tend-archive",
         why: "The open primary archives the WAL that former primaries did not, and tells how far that is.",
         applies: { node in

@@ -10,7 +10,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case clone
     case rewind
     case configure
-    case maintainSlots = "tend-slots"
+    case tendSlots = "tend-slots"
     case fetchSlots = "fetch-slots"
     case checkpoint
     case archive
@@ -20,7 +20,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case relink
     case install
     case undoUpgrade = "undo-upgrade"
-    case maintainUpgrade = "tend-upgrade"
+    case tendUpgrade = "tend-upgrade"
     case tidyUpgrade = "tidy-upgrade"
 
     /// Each lane runs one order at a time, beside those of the other lanes.
@@ -40,10 +40,10 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
             .convert, .relink, .install, .undoUpgrade:
             .foreground
-        case .configure, .maintainSlots, .fetchSlots: .background
+        case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint, .makeRoom: .checkpoint
         case .archive: .archive
-        case .prepareUpgrade, .maintainUpgrade, .tidyUpgrade: .upgrade
+        case .prepareUpgrade, .tendUpgrade, .tidyUpgrade: .upgrade
         }
     }
 
@@ -60,7 +60,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .clone: "cloning the data directory"
         case .rewind: "rewinding the data directory"
         case .configure: "configuring Postgres"
-        case .maintainSlots: "maintaining the replication slots"
+        case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"
         case .checkpoint: "running a checkpoint"
         case .archive: "archiving WAL"
@@ -70,7 +70,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .relink: "linking its files for the new version"
         case .install: "changing to the new version"
         case .undoUpgrade: "going back to the old data"
-        case .maintainUpgrade: "updating statistics and the backup repository"
+        case .tendUpgrade: "updating statistics and the backup repository"
         case .tidyUpgrade: "removing the upgrade's files"
         }
     }
@@ -89,7 +89,7 @@ extension PostgresOrder {
         case .clone: .clone
         case .rewind: .rewind
         case .configure: .configure
-        case .maintainSlots: .maintainSlots
+        case .tendSlots: .tendSlots
         case .fetchSlots: .fetchSlots
         case .checkpoint: .checkpoint
         case .archive: .archive
@@ -106,7 +106,7 @@ extension PostgresOrder {
         case .clone(let plan): plan.source
         case .rewind(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .maintainSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade:
             nil
         }
     }

@@ -33,7 +33,7 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case configure(ManagedConfiguration)
     /// Advance the physical slots kept for the other members, and recreate those that lost their WAL.
     /// Maintain the copies of the primary's logical slots too. The outcome lists the existing slots.
-    case maintainSlots(SlotCare)
+    case tendSlots(SlotCare)
     /// Stage copies of the primary's logical slots. The next start of this standby's Postgres loads them.
     case fetchSlots(SlotFetchPlan)
     /// Run a checkpoint. With `successor`, the next primary's application name, switch to a new WAL segment
@@ -236,11 +236,11 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
 
     public var result: Result
     public var report: PostgresReport
-    /// The existing slots, after `maintainSlots` and after the stop of a primary.
+    /// The existing slots, after `tendSlots` and after the stop of a primary.
     public var slots: SlotReport?
     /// After `archive`.
     public var archive: ArchiveOutcome?
-    /// After `maintainSlots`: Postgres had given up WAL that was held for the archive.
+    /// After `tendSlots`: Postgres had given up WAL that was held for the archive.
     public var hasLostHold = false
     /// After `makeRoom`: what takes the disk space and what grows, for people.
     public var diskSurvey: String?

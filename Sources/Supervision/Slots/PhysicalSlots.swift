@@ -20,14 +20,14 @@ extension Rule {
         "mend-slots", asPrimary: true,
         why: "A slot that lost its WAL is created again, and a slot without a walsender is advanced.")
 
-    static let maintainSlots = slotKeeping(
+    static let tendSlots = slotKeeping(
         "tend-slots", asPrimary: false,
         why: "Unused slots on a standby are advanced, or the WAL that they retain would fill its disk.")
 
     private static func slotKeeping(_ name: String, asPrimary: Bool, why: String) -> Rule {
         Rule(
             name: name, why: why, applies: { $0.writesAsPrimary == asPrimary && $0.isSlotRoundDue },
-            action: { .order(.maintainSlots($0.slotCare)) })
+            action: { .order(.tendSlots($0.slotCare)) })
     }
 }
 
@@ -42,7 +42,7 @@ extension Node {
     fileprivate var isSlotRoundDue: Bool {
         let rest = now - slots.roundBeganAt
         guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil, !view.slots.isEmpty,
-            now >= slots.nextRound, mayTry(.maintainSlots)
+            now >= slots.nextRound, mayTry(.tendSlots)
         else { return false }
         return rest >= Node.slotRound || isSlotRoundHasty || space.isSaving
     }

@@ -10,10 +10,10 @@ extension Rule {
             return node.haveSlotsChanged || (node.slots.areKnown && node.slots.own == nil)
         },
         action: { node in
-            guard node.jobs.background == nil, node.mayTry(.maintainSlots) else {
+            guard node.jobs.background == nil, node.mayTry(.tendSlots) else {
                 return .wait("listing the logical slots before the switchover")
             }
-            return .order(.maintainSlots(node.slotCare))
+            return .order(.tendSlots(node.slotCare))
         })
 
     static let switchoverWouldLoseSlots = Rule(

@@ -12,7 +12,7 @@ extension Rule {
             switch plan.step {
             case .convert: return node.isStopping || node.ledUpgrade == nil || node.upgradeObstacle != nil
             case .relink: return node.isStopping || plan.id != node.view.upgrade?.id || !node.isRelinkWanted
-            case .prepare, .install, .undo, .maintain, .tidy: return false
+            case .prepare, .install, .undo, .tend, .tidy: return false
             }
         },
         action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade does not go on here") })
@@ -85,19 +85,19 @@ extension Rule {
             return node.advanceUpgrade(to: .switched) { $0.failure = obstacle }
         })
 
-    static let maintainUpgrade = Rule(
+    static let tendUpgrade = Rule(
         name: "tend-upgrade",
         why: "After a change of version the planner needs statistics, and the repository the new version.",
         applies: { node in
             guard let upgrade = node.view.upgrade, upgrade.former != nil, !upgrade.isTended else {
                 return false
             }
-            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.maintainUpgrade)
+            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.tendUpgrade)
         },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
             guard node.upgrading.hasMaintained else {
-                return node.upgradeOrder(.maintain(analyzes: upgrade.isInForce, node.document?.backup))
+                return node.upgradeOrder(.tend(analyzes: upgrade.isInForce, node.document?.backup))
             }
             let isOver = upgrade.phase == .switched && upgrade.reserve == nil
             return node.advanceUpgrade(to: isOver ? .finished : upgrade.phase) { $0.isTended = true }

@@ -24,7 +24,7 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
         /// Make the old data usable again after `convert`.
         case undo
         /// On the open primary: tell the backup repository of the version, and gather statistics if asked.
-        case maintain(analyzes: Bool, BackupPolicy?)
+        case tend(analyzes: Bool, BackupPolicy?)
         /// Remove the upgrade's files.
         case tidy
 
@@ -35,7 +35,7 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
             case .relink: .relink
             case .install: .install
             case .undo: .undoUpgrade
-            case .maintain: .maintainUpgrade
+            case .tend: .tendUpgrade
             case .tidy: .tidyUpgrade
             }
         }

@@ -36,7 +36,7 @@ struct OrderChecker: Checker {
                 return "\(machine.id) starts as primary and no committed document names it"
             }
             return nil
-        case .startStandby, .stop, .freeze, .configure, .maintainSlots, .fetchSlots, .checkpoint, .archive,
+        case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint, .archive,
             .makeRoom, .upgrade:
             return nil
         }
