@@ -32,8 +32,10 @@ let isFuzzing = Context.environment["MATRIARCH_FUZZ"] != nil
 let fast = strict + (isFuzzing ? [] : [.unsafeFlags(["-O"], .when(configuration: .debug))])
 
 /// A program; `matriarchd` lives in Sources/matriarchd.
-func program(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .executableTarget(name: name, dependencies: dependencies, swiftSettings: waiting)
+func program(
+    _ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting] = waiting
+) -> Target {
+    .executableTarget(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
 /// A library for developers, which no user runs; it lives in Tools.
@@ -84,10 +86,10 @@ let package = Package(
         library("Postgres", ["CPostgres", "Config", "Issuing", "Platform", "Consensus", "Supervision"]),
         library("Migration", ["Config", "Issuing", "Platform", "Postgres", "Consensus", "Supervision"]),
         library("Backup", ["Config", "Migration", "Platform", "Postgres", "Consensus", "Supervision"]),
-        library("Peers", ["COpenSSL", "Platform", "Consensus", "Supervision"]),
+        library("Peers", ["COpenSSL", "Platform", "Consensus", "Supervision"], settings: strict),
         .target(
             name: "HTTP", dependencies: ["CMicroHTTP", "Platform", "Consensus", "Supervision"],
-            resources: [.embedInCode("Page")], swiftSettings: waiting),
+            resources: [.embedInCode("Page")], swiftSettings: strict),
         library("Proxy", ["Platform"], settings: strict),
         library("Control", ["Config", "Platform", "Consensus", "Supervision"]),
         library("Importing", ["CYAML", "Config", "Consensus"]),
@@ -98,7 +100,7 @@ let package = Package(
             [
                 "Consensus", "Supervision", "Config", "Platform", "Postgres", "Peers", "HTTP", "Proxy",
                 "Control", "Issuing", "Backup", "Migration",
-            ]),
+            ], settings: strict),
         program(
             "matriarch",
             [
