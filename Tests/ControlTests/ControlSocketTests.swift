@@ -109,6 +109,23 @@ struct ControlSocketTests {
         try agent.waitUntilLeft(1)
     }
 
+    /// An agent that stood still finds the requests of clients that have reported a timeout.
+    @Test func theRequestOfAClientThatHasLeftIsNotCarriedOut() throws {
+        let asked = Mutex<[String]>([])
+        let agent = try TestAgent { server, id, entry, _, _ in
+            asked.withLock { $0.append(entry.name) }
+            server.finish(id, .done)
+        }
+        let fd = try agent.connect()
+        let request = try ControlFrame.encode(ControlRequest(command: "pause"))
+        agent.onLoop { _ in
+            #expect(throws: Never.self) { try Sockets.write(fd, request) }
+            close(fd)
+        }
+        _ = try agent.client.run(ControlRequest(command: "status")) { _ in }
+        #expect(asked.withLock { $0 } == ["status"])
+    }
+
     @Test func aClientThatStopsReadingIsCutOffAndTheAgentTold() throws {
         let agent = try TestAgent { server, id, _, _, _ in
             let line = String(repeating: "x", count: 1 << 20)

@@ -201,6 +201,8 @@ public final class ControlServer {
             wait(client)
         case .closed, nil: leave(id)
         case .bytes where client.isAsked: return  // One request is all; more is not read into memory.
+        // An agent that stood still must not carry out a command that has reported a timeout.
+        case .bytes where ready.contains(.hangup): leave(id)
         case .bytes(let count):
             client.input += chunk[..<count]
             take(id, client)
