@@ -17,7 +17,10 @@ struct ManualTests {
     func matriarch() throws {
         let commands = try Self.commands(of: "matriarch")
         #expect(commands.count > 10, "none found means that this test looks in the wrong place")
+        let names = CommandTable.all.map(\.name)
         for (page, words) in commands {
+            // The commands' help texts refer to each other by name, without operands.
+            if page == "docs/operate/commands.md", names.contains(words.joined(separator: " ")) { continue }
             #expect(throws: Never.self, "\(page): matriarch \(words.joined(separator: " "))") {
                 _ = try ArgumentParser.parse(words)
             }
