@@ -58,7 +58,11 @@ final class PeerQuestions {
     ) {
         let remote: Server<String, String> = { payload, reply in
             guard let question = request.question(in: payload) else { return }
-            server(question) { if let text = try? JSON.text(of: $0) { reply(text) } }
+            server(question) { answer in
+                do { reply(try JSON.text(of: answer)) } catch {
+                    Log.error("the answer to the question '\(request.name)' can't be encoded: \(error)")
+                }
+            }
         }
         servers[request.name] = (remote, Local(server: server))
     }
@@ -110,7 +114,9 @@ final class PeerQuestions {
             timer = loop.after(timeout) {
                 for member in remote { settle(member) { answers.silent.append(member.name) } }
             }
-            if let text = try? request.text(of: question) { send(id, text, to: remote) }
+            do { send(id, try request.text(of: question), to: remote) } catch {
+                Log.error("the question '\(request.name)' can't be encoded: \(error)")
+            }
         }
         guard members.contains(me) else { return }
         guard let local = servers[request.name]?.local as? Local<Question, Answer> else {
