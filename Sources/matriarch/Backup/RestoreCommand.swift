@@ -42,19 +42,7 @@ struct RestoreCommand: Subcommand {
         } catch { return fail((error as? Problem)?.code ?? .refused, "\(error)") }
     }
 
-    private var instance: PostgresInstance {
-        var instance = PostgresInstance(
-            dataDirectory: configuration.dataDirectory, binDirectory: configuration.postgresBinDirectory,
-            runtimeDirectory: configuration.runtimeDirectory, socketDirectory: configuration.runtimeDirectory,
-            port: configuration.postgresPort, listenAddresses: configuration.listenAddress,
-            clusterName: configuration.clusterName, adminRole: configuration.adminRole)
-        instance.programsFile = ProgramsFile(
-            stateDirectory: configuration.stateDirectory, setting: configuration.namedBinDirectory)
-        (instance.walDirectory, instance.backupProgram) = (
-            configuration.walDirectory, configuration.pgbackrestProgram
-        )
-        return instance
-    }
+    private var instance: PostgresInstance { PostgresInstance(configuration) }
 
     private func restore(_ request: RestoreRequest) throws {
         guard configuration.nodeKind == .data else {

@@ -10,16 +10,9 @@ import Supervision
 
 extension Configuration {
     var postgresInstance: PostgresInstance {
-        var instance = PostgresInstance(
-            dataDirectory: dataDirectory, binDirectory: postgresBinDirectory,
-            runtimeDirectory: runtimeDirectory, socketDirectory: runtimeDirectory,
-            port: postgresPort, listenAddresses: listenAddress,
-            clusterName: clusterName, adminRole: adminRole)
-        instance.programsFile = ProgramsFile(stateDirectory: stateDirectory, setting: namedBinDirectory)
-        instance.walDirectory = walDirectory
+        var instance = PostgresInstance(self)
         instance.logDirectory = stateDirectory + "/logs"
         instance.tuningMemory = tuningMemory
-        instance.backupProgram = pgbackrestProgram
         instance.operatorRole = operatorRole
         instance.hasPooler = pgbouncerSocket != nil
         if replicationCertificates != .off, nodeKind == .data {
