@@ -13,29 +13,20 @@ import Supervision
 /// It exits with 75 while an agent runs. Where the cluster has not agreed to the release and `--yes` is
 /// missing, it prints what it would do and exits with 64.
 struct ReleaseProgram {
-    private let configuration: Configuration
-    private let modifiers: Set<AgentArguments.Modifier>
+    let configuration: Configuration
+    let modifiers: Set<AgentArguments.Modifier>
 
-    static func run(_ asked: AgentArguments) -> Int32 {
-        do {
-            switch Configuration.read(Program.sources(asked)) {
-            case .refused(let errors):
-                for error in errors { StandardOutput.complain("matriarchd: \(error)\n") }
-                return ExitCode.configuration.rawValue
-            case .ok(let configuration, _):
-                return try ReleaseProgram(configuration: configuration, modifiers: asked.modifiers).run()
-                    .rawValue
-            }
-        } catch let held as FileLock.Held {
+    func run() -> ExitCode {
+        do { return try lockAndRelease() } catch let held as FileLock.Held {
             StandardOutput.complain("matriarchd: an agent uses the state directory (\(held))\n")
-            return ExitCode.tryAgain.rawValue
+            return .tryAgain
         } catch {
             StandardOutput.complain("matriarchd: \(error)\n")
-            return ExitCode.refused.rawValue
+            return .refused
         }
     }
 
-    private func run() throws -> ExitCode {
+    private func lockAndRelease() throws -> ExitCode {
         let directory = configuration.stateDirectory
         // Root would leave files that Postgres can't read.
         let owners = [directory, configuration.dataDirectory].compactMap { try? Files.owner(of: $0).uid }

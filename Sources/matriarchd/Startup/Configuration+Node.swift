@@ -48,8 +48,7 @@ extension Configuration {
         guard !nodeAddress.isEmpty else {
             throw StartError(
                 "node_address is not set and this machine has no address but loopback: set node_address to "
-                    + "where "
-                    + "peers and clients reach this node")
+                    + "where peers and clients reach this node")
         }
         return Member(
             id: MemberID(nodeName), instance: "", address: nodeAddress, postgresPort: postgresPort,

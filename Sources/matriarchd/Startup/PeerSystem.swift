@@ -19,7 +19,7 @@ struct PeerSystem {
         }
     }
 
-    private static let timeout: Int32 = 2
+    private static let timeout = 2
     private static let mostBytes = 1 << 20
 
     /// Nil when no peer knows it, as before the primary is adopted.
@@ -34,9 +34,14 @@ struct PeerSystem {
     }
 
     private func status(of host: String) -> Status? {
-        guard let socket = connect(to: host) else { return nil }
+        let port = UInt16(clamping: configuration.httpPort)
+        guard let address = Resolver.addresses(of: host, port: port).addresses.first,
+            let socket = try? Sockets.connectBlocking(to: address, seconds: Self.timeout)
+        else { return nil }
         defer { close(socket) }
-        guard (try? Sockets.write(socket, "GET /status HTTP/1.0\r\n\r\n".utf8)) != nil else { return nil }
+        guard case .bytes? = try? Sockets.write(socket, "GET /status HTTP/1.0\r\n\r\n".utf8) else {
+            return nil
+        }
         var (answer, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 1 << 16))
         while answer.count < Self.mostBytes, case let count = read(socket, &buffer, buffer.count), count > 0 {
             answer += buffer[..<count]
@@ -44,21 +49,4 @@ struct PeerSystem {
         return JSON.read(Status.self, from: answer.drop { $0 != UInt8(ascii: "{") })
     }
 
-    private func connect(to host: String) -> Int32? {
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(host, String(configuration.httpPort), &hints, &list) == 0, let first = list?.pointee
-        else { return nil }
-        defer { freeaddrinfo(list) }
-        let socket = Glibc.socket(first.ai_family, first.ai_socktype, 0)
-        if socket < 0 { return nil }
-        if (try? Sockets.setTimeouts(socket, seconds: Self.timeout)) != nil,
-            Glibc.connect(socket, first.ai_addr, first.ai_addrlen) == 0
-        {
-            return socket
-        }
-        close(socket)
-        return nil
-    }
 }

@@ -24,7 +24,10 @@ enum Program {
             awaitDisks(asked)
             return become(asked) { try $0.guardSidecar() }
         case .runProxy: return become(asked) { $0.proxySidecar }
-        case .release: return ReleaseProgram.run(asked)
+        case .release:
+            return configured(by: sources(asked)) { configuration, _ in
+                ReleaseProgram(configuration: configuration, modifiers: asked.modifiers).run().rawValue
+            }
         case .adopt(let directory): return adopt(asked, directory)
         }
     }
@@ -34,10 +37,18 @@ enum Program {
             machine: LocalMachine.facts, files: LocalMachine.files, path: asked.path, flags: asked.flags)
     }
 
-    private static func check(_ asked: AgentArguments) -> Int32 {
-        switch Configuration.read(sources(asked)) {
+    /// Runs `body` with the settings, unless they are refused.
+    private static func configured(
+        by sources: ConfigurationSources, _ body: (Configuration, [ConfigurationNotice]) -> Int32
+    ) -> Int32 {
+        switch Configuration.read(sources) {
         case .refused(let errors): return refuse(errors)
-        case .ok(let configuration, let notices):
+        case .ok(let configuration, let notices): return body(configuration, notices)
+        }
+    }
+
+    private static func check(_ asked: AgentArguments) -> Int32 {
+        configured(by: sources(asked)) { configuration, notices in
             let missing = Disks(configuration, file: asked.path).missing()
             let problems = missing.map { [$0.text] } ?? configuration.startProblems()
             for problem in problems { StandardOutput.complain("matriarchd: \(problem)\n") }
@@ -49,9 +60,7 @@ enum Program {
     private static func adopt(_ asked: AgentArguments, _ directory: String) -> Int32 {
         var sources = sources(asked)
         sources.adopted = directory
-        switch Configuration.read(sources) {
-        case .refused(let errors): return refuse(errors)
-        case .ok(let configuration, _):
+        return configured(by: sources) { configuration, _ in
             let isCheck = asked.modifiers.contains(.check)
             let (report, isMisset) = NodeAdoption(
                 configuration: configuration, directory: directory, isCheck: isCheck,
@@ -71,9 +80,7 @@ enum Program {
     }
 
     private static func serve(_ asked: AgentArguments) -> Int32 {
-        switch Configuration.read(sources(asked)) {
-        case .refused(let errors): return refuse(errors)
-        case .ok(let configuration, let notices):
+        configured(by: sources(asked)) { configuration, notices in
             ProcessUsage.keepNoLargeBlocks()
             Log.writeJSON(configuration.logFormat == .json)
             for notice in notices { Log.notice("\(notice)") }
@@ -98,9 +105,7 @@ enum Program {
     private static func become(
         _ asked: AgentArguments, _ choose: (Configuration) throws -> Sidecar?
     ) -> Int32 {
-        switch Configuration.read(sources(asked)) {
-        case .refused(let errors): return refuse(errors)
-        case .ok(let configuration, _):
+        configured(by: sources(asked)) { configuration, _ in
             do {
                 if let sidecar = try choose(configuration) { throw try sidecar.takeOver() }
                 Systemd.notify("READY=1\nSTATUS=switched off by the settings")

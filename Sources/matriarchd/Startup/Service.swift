@@ -50,13 +50,9 @@ final class Service {
             loop.run()
             if let document = agent.releasedDocument { return release(document, agent) }
             return agent.exitCode ?? 1
-        } catch let error as StartError {
-            return refuse("\(error)")
         } catch let error as PeerListenError {
             return refuse("peer_port: \(error)")
-        } catch let error as SecretError {
-            return refuse("\(error)")
-        } catch let error as CertificateError {
+        } catch let error where error is StartError || error is SecretError || error is CertificateError {
             return refuse("\(error)")
         } catch {
             Log.error("matriarchd can't start: \(error)")
