@@ -20,7 +20,6 @@ final class RepositoryHandler {
         var toRestart: [String] = []
 
         func has(_ flag: String) -> Bool { call.arguments[flag] != nil }
-        func tell(_ line: String) { call.tell(line) }
         func end(_ line: String) { call.reply(RepositoryAnswer(wanted, lines: lines + [line])) }
     }
 
@@ -85,7 +84,7 @@ final class RepositoryHandler {
             }
             change.lines.append("warning: not tested on \(absent): run this command again later")
         }
-        change.tell("Testing the repository on \(members.map(\.name).joined(separator: ", "))")
+        change.call.tell("Testing the repository on \(members.map(\.name).joined(separator: ", "))")
         trials.run(.look, of: trial, on: members) { [self] results in
             if let refusal = results.refusal { return refuse(change, refusal) }
             change.toRestart = results.members { $0.needsRestart }
@@ -171,7 +170,7 @@ final class RepositoryHandler {
                     + "restarts: run `matriarch restart --rolling`")
         }
         if isWaiting { return change.end("Backups to \(repository.location) begin after that restart") }
-        change.tell("Waiting for a WAL segment to arrive")
+        change.call.tell("Waiting for a WAL segment to arrive")
         trials.run(.confirm, of: trial, on: [node.openPrimary].compactMap(\.self)) { results in
             guard results.refusal != nil || results.outcomes.isEmpty else {
                 return change.end("Backups are set up: WAL arrives in \(repository.location)")

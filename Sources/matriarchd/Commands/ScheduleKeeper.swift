@@ -90,18 +90,15 @@ final class ScheduleKeeper {
             return end(command, .warning, "is not run by \(node.me): the leader changed as it came due")
         }
         let late = WallClock.now().seconds - command.at
-        if let reason = Self.reasonToDrop(secondsLate: late, isPaused: status.paused) {
-            return end(command, .warning, "is dropped: \(reason)")
+        if late > Self.mostLateness {
+            return end(
+                command, .warning, "is dropped: it is more than \(Self.mostLateness / 60) minutes late")
         }
+        if status.paused { return end(command, .warning, "is dropped: the cluster is paused") }
         switch command.kind {
         case .switchover: switchOver(command)
         case .restart: restart(command)
         }
-    }
-
-    private static func reasonToDrop(secondsLate: Int64, isPaused: Bool) -> String? {
-        if secondsLate > mostLateness { return "it is more than \(mostLateness / 60) minutes late" }
-        return isPaused ? "the cluster is paused" : nil
     }
 
     private func end(_ command: ScheduledCommand, _ level: EventRecord.Level, _ outcome: String) {

@@ -20,7 +20,7 @@ final class GuardKeeper {
     /// The guard counts as lost when an answer takes longer than this, which is the demote margin.
     private var timeout: Int64
     private let cleaner: WorkerThread
-    private let session: Int64
+    let session: Int64
     private var link: GuardLink?
     /// The guard's process as it was when the link was made, since its pid alone may be reused.
     private var guardEntry: ProcessTable.Entry?
@@ -46,7 +46,6 @@ final class GuardKeeper {
         cleaner = try WorkerThread(name: "fence", loop: loop, capacity: 4)
     }
 
-    var agentSession: Int64 { session }
     var socketPath: String { program.socketPath }
 
     // MARK: what the node asks for

@@ -79,8 +79,7 @@ final class ProxyLink {
     private func connected() {
         pause = ProxyLink.shortestPause
         if let timer = silence.take() { loop.cancel(timer) }
-        if let recheck { loop.cancel(recheck) }
-        recheck = nil
+        if let timer = recheck.take() { loop.cancel(timer) }
         guard !isRenewed, let process = client?.proxyProcess else { return }
         guard sidecar.hasOtherSettings(process) else {
             guard ProcessTable.program(process)?.isReplaced == true else { return }

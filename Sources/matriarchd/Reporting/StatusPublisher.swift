@@ -219,10 +219,10 @@ final class StatusPublisher {
         for index in status.members.indices {
             let line = status.members[index]
             if line.createdSeconds > 0 {
-                status.members[index].created = date((line.createdSeconds, 0))
+                status.members[index].created = date(line.createdSeconds)
             }
             if let age = line.ageMilliseconds {
-                status.members[index].updated = date((now.seconds - age / 1000, 0))
+                status.members[index].updated = date(now.seconds - age / 1000)
             }
             if !line.reachable {
                 let since = status.members[index].updated.map { "unreachable since \($0)" }
@@ -234,7 +234,5 @@ final class StatusPublisher {
     }
 
     /// Formats a time in whole seconds: `2026-11-21T02:00:00Z`.
-    private static func date(_ time: (seconds: Int64, nanoseconds: Int64)) -> String {
-        WallClock.iso8601(time).split(separator: ".").first.map { $0 + "Z" } ?? ""
-    }
+    private static func date(_ seconds: Int64) -> String { WallClock.iso8601((seconds, 0)).prefix(19) + "Z" }
 }

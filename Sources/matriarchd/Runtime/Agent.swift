@@ -46,36 +46,42 @@ final class Agent {
     var onStartOver: (() -> Void)?
     var lastGuardReport: GuardReport?
 
-    init(_ parts: Parts) throws {
-        loop = parts.loop
-        local = LocalNode(parts.node, parts.configuration)
-        journal = parts.journal
-        publisher = parts.publisher
-        network = parts.network
-        guardKeeper = parts.guardKeeper
-        proxyLink = parts.proxyLink
-        executor = parts.executor
-        poller = parts.poller
-        writeProbe = parts.writeProbe
-        places = parts.places
-        certificates = parts.certificates
-        health = parts.health
-        sampling = parts.sampling
-        states = parts.states
-        directory = parts.directory
-        hooks = parts.hooks
-        credentialFiles = CredentialFiles(parts.configuration, loop: parts.loop)
+    init(
+        loop: EventLoop, configuration: Configuration, journal: EventJournal, publisher: StatusPublisher,
+        network: PeerNetwork, guardKeeper: GuardKeeper, proxyLink: ProxyLink?, executor: PostgresExecutor,
+        poller: PostgresPoller, writeProbe: WriteProbe, health: HealthWatch, sampling: Sampling,
+        clients: ClientFinder, places: LSNWatch, certificates: CertificateWatch?, secret: ClusterSecret?,
+        hooks: Hooks, states: StateWriter, directory: StateDirectory, node: Node
+    ) throws {
+        self.loop = loop
+        local = LocalNode(node, configuration)
+        self.journal = journal
+        self.publisher = publisher
+        self.network = network
+        self.guardKeeper = guardKeeper
+        self.proxyLink = proxyLink
+        self.executor = executor
+        self.poller = poller
+        self.writeProbe = writeProbe
+        self.places = places
+        self.certificates = certificates
+        self.health = health
+        self.sampling = sampling
+        self.states = states
+        self.directory = directory
+        self.hooks = hooks
+        credentialFiles = CredentialFiles(configuration, loop: loop)
         differences = LocalDifferences(
-            parts.configuration, parts.node.settings.credentials,
+            configuration, node.settings.credentials,
             isReplicationRotated: credentialFiles.wasReplicationRotated())
-        secrets = try parts.secret.map { secret in
-            let files = SecretFiles(parts.configuration)
+        secrets = try secret.map { secret in
+            let files = SecretFiles(configuration)
             return SecretKeeper(
                 secret: secret, first: try ClusterSecret.load(files.configured), files: files,
-                network: parts.network, loop: parts.loop)
+                network: network, loop: loop)
         }
         helpers = try Helpers(
-            node: local, loop: loop, network: network, journal: journal, clients: parts.clients,
+            node: local, loop: loop, network: network, journal: journal, clients: clients,
             writeProbe: writeProbe)
         proxyLink?.onQuestion = { [unowned handler = helpers.proxyHandler] in handler.ask($0, $1) }
         proxyLink?.hops = HopPlanner(node: local, proxies: helpers.peerProxies) { [local] in
@@ -95,29 +101,6 @@ final class Agent {
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
         followSecret()
         publisher.show(journal.newest)
-    }
-
-    struct Parts {
-        var loop: EventLoop
-        var configuration: Configuration
-        var journal: EventJournal
-        var publisher: StatusPublisher
-        var network: PeerNetwork
-        var guardKeeper: GuardKeeper
-        var proxyLink: ProxyLink?
-        var executor: PostgresExecutor
-        var poller: PostgresPoller
-        var writeProbe: WriteProbe
-        var health: HealthWatch
-        var sampling: Sampling
-        var clients: ClientFinder
-        var places: LSNWatch
-        var certificates: CertificateWatch?
-        var secret: ClusterSecret?
-        var hooks: Hooks
-        var states: StateWriter
-        var directory: StateDirectory
-        var node: Node
     }
 
     /// The last document, once the node has exited from a released cluster.

@@ -80,12 +80,8 @@ final class Hooks {
     func precede(_ configuration: Configuration, term: UInt64, _ promotion: @escaping () -> Void) {
         wasPromoted = true
         guard configuration.hookCommand != nil else { return promotion() }
-        var hasBegun = false
-        let begin = {
-            guard !hasBegun else { return }
-            hasBegun = true
-            promotion()
-        }
+        var pending: (() -> Void)? = promotion
+        let begin: () -> Void = { pending.take()?() }
         loop.after(configuration.hookTimeout, begin)
         call(.beforePromote, configuration, term: term, then: begin)
     }

@@ -30,14 +30,15 @@ extension Service {
         settings.member.keyFingerprint = proof.certificate?.keyFingerprint
         let nonce = SecureRandom.seed()
         let node = Node(
-            settings: settings, durable: loaded.durable, promise: loaded.promise, sameBoot: loaded.sameBoot,
+            settings: settings, durable: loaded.durable, promise: loaded.promise,
+            sameBoot: loaded.promise != nil,
             nonce: nonce, seed: SecureRandom.seed(), now: Agent.now())
         let reference = AgentReference()
         let keeper = try GuardKeeper(
             loop: loop, program: try configuration.guardProgram(),
             timeout: configuration.timings.demoteMargin,
             spawns: Sidecar.areStartedByAgent)
-        let states = try StateWriter(file: directory.writer()) { report in
+        let states = try StateWriter(file: directory.file) { report in
             loop.post { reference.agent?.feed(report.event) }
         }
         let poller = try poller(instance, loop, reference)
@@ -48,31 +49,30 @@ extension Service {
             }
         }
         let health = try health(instance, loop, reference)
-        let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.agentSession)
+        let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.session)
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
         let resolver = try Resolver(loop: loop, memory: configuration.stateDirectory + "/addresses")
         let agent = try Agent(
-            Agent.Parts(
-                loop: loop, configuration: configuration, journal: try journal(loop),
-                publisher: try publisher(node, loop),
-                network: try network(loop, resolver, proof, loaded.durable.instance, nonce, settings),
-                guardKeeper: keeper, proxyLink: try proxyLink(loop, resolver), executor: executor,
-                poller: poller, writeProbe: writeProbe, health: health,
-                sampling: sampling(loop, poller, reference),
-                clients: try ClientFinder(instance: instance, loop: loop),
-                places: try LSNWatch(instance: instance),
-                certificates: try CertificateWatch(proof, instance: instance, loop: loop),
-                secret: proof.secret,
-                hooks: try Hooks(loop: loop), states: states, directory: directory, node: node))
+            loop: loop, configuration: configuration, journal: try journal(loop),
+            publisher: try publisher(node, loop),
+            network: try network(loop, resolver, proof, loaded.durable.instance, nonce, settings),
+            guardKeeper: keeper, proxyLink: try proxyLink(loop, resolver), executor: executor,
+            poller: poller, writeProbe: writeProbe, health: health,
+            sampling: sampling(loop, poller, reference),
+            clients: try ClientFinder(instance: instance, loop: loop),
+            places: try LSNWatch(instance: instance),
+            certificates: try CertificateWatch(proof, instance: instance, loop: loop),
+            secret: proof.secret,
+            hooks: try Hooks(loop: loop), states: states, directory: directory, node: node)
         reference.agent = agent
-        listen(to: keeper, for: agent, on: loop)
+        listen(to: keeper, for: agent, reference, on: loop)
         return agent
     }
 
-    private func listen(to keeper: GuardKeeper, for agent: Agent, on loop: EventLoop) {
-        let reference = AgentReference()
-        reference.agent = agent
+    private func listen(
+        to keeper: GuardKeeper, for agent: Agent, _ reference: AgentReference, on loop: EventLoop
+    ) {
         let limiter = RateLimiter(every: Agent.gatheringInterval)
         agent.publisher.onLook = { if limiter.admits { loop.post { reference.agent?.gatherNews() } } }
         keeper.onReport = { [unowned agent] report in

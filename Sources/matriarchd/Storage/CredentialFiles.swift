@@ -52,8 +52,7 @@ final class CredentialFiles {
     /// Writes the files on a short-lived thread, since that is normally needed once per run of the agent.
     private func write(_ credentials: Credentials) {
         isBusy = true
-        if let retry { loop.cancel(retry) }
-        retry = nil
+        if let timer = retry.take() { loop.cancel(timer) }
         let files = [
             (operatorPath, credentials.operatorPassword), (replicationPath, credentials.replicationPassword),
         ]

@@ -11,7 +11,6 @@ struct StateDirectory {
     struct Loaded {
         var durable: DurableState
         var promise: Promise?
-        var sameBoot: Bool
         var notices: [String]
     }
 
@@ -63,7 +62,7 @@ struct StateDirectory {
         switch try read() {
         case .empty:
             let fresh = StateDirectory.fresh(member, .none, nil)
-            loaded = Loaded(durable: fresh, sameBoot: false, notices: [])
+            loaded = Loaded(durable: fresh, notices: [])
             Log.notice("a new instance: no state in \(path) yet")
             do { try file.store(StateDirectory.encode(fresh)) } catch {
                 throw Self.unusable("state_directory", path, error)
@@ -82,13 +81,12 @@ struct StateDirectory {
                         + "state_directory of its own"
                 )
             }
-            loaded = Loaded(durable: durable, sameBoot: false, notices: [])
+            loaded = Loaded(durable: durable, notices: [])
             if let damaged {
                 loaded.notices.append("one state slot is damaged, the other is used: \(damaged)")
             }
         }
         loaded.promise = readPromise()
-        loaded.sameBoot = loaded.promise != nil
         // This write reserves the space that later promises need.
         do { try store(loaded.promise) } catch let error as SystemError {
             throw Self.unusable("runtime_directory", runtime, error)
@@ -120,13 +118,11 @@ struct StateDirectory {
 
     /// The state of a new instance, with an identity that no peer has seen.
     static func fresh(_ member: MemberID, _ data: DataState, _ origin: Belonging?) -> DurableState {
-        var state = DurableState(instance: newInstance(), member: member)
+        var state = DurableState(instance: SecureRandom.bytes(8).hexadecimal, member: member)
         state.data.state = data
         state.origin = origin
         return state
     }
-
-    private static func newInstance() -> String { SecureRandom.bytes(8).hexadecimal }
 
     // MARK: the promise
 
@@ -159,6 +155,4 @@ struct StateDirectory {
         try Files.overwrite(promisePath, Array(text) + blanks, mode: 0o600)
     }
 
-    /// The state file, for the thread that writes it.
-    func writer() -> TwoSlotFile { file }
 }

@@ -51,17 +51,13 @@ final class StateWriter: Sendable {
     }
 
     /// Sets the old state aside and writes `fresh` in its place. Pending writes are dropped.
-    func startOver(with fresh: DurableState) throws(SystemError) {
+    func startOver(with fresh: DurableState) throws {
         pending.withLock { ($0.newest, $0.isOver) = (nil, true) }
         let bytes = StateDirectory.encode(fresh)
-        let failure: SystemError? = file.withLock { file in
-            do throws(SystemError) {
-                try file.setAside()
-                try file.store(bytes)
-                return nil
-            } catch { return error }
+        try file.withLock { file in
+            try file.setAside()
+            try file.store(bytes)
         }
-        if let failure { throw failure }
     }
 
     /// Returns when no write is under way, and none will follow.
@@ -71,8 +67,7 @@ final class StateWriter: Sendable {
     }
 
     private func run() {
-        while true {
-            if signal.takeAll().isEmpty { return }
+        while !signal.takeAll().isEmpty {
             while let (state, token) = pending.withLock({ $0.newest.take() }) { store(state, token) }
         }
     }
