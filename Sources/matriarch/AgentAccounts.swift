@@ -72,12 +72,6 @@ struct AgentAccounts {
     }
 }
 
-extension AgentAccounts {
-    init(_ conversation: Conversation, holdTime: Duration) {
-        self.init(send: { conversation.progress(after: $0) }, holdTime: holdTime)
-    }
-}
-
 extension Conversation {
     /// Sends an `AccountStep` or a `RelayStep`. The answer is nil when the local agent can't be asked.
     func progress(after step: some Encodable) -> AccountProgress? {

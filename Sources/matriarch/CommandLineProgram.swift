@@ -90,8 +90,10 @@ enum CommandLineProgram {
         case .databaseDrop: accounts.dropDatabase()
         case .attach: accounts.attach()
         case .detach: accounts.detach()
-        case .accessSet, .accessShow, .accessCheck, .accessReset:
-            AccessCommand(conversation: conversation).run()
+        case .accessSet: AccessCommand(conversation: conversation).set()
+        case .accessShow: AccessCommand(conversation: conversation).show()
+        case .accessCheck: AccessCommand(conversation: conversation).check()
+        case .accessReset: AccessCommand(conversation: conversation).reset()
         case .sessions: SessionsCommand(conversation: conversation).run()
         case .certificateAuthority: CertificateCommand(conversation: conversation).run()
         case .passwordRotate, .secretRotate: RotateCommand(conversation: conversation).run()
@@ -104,7 +106,8 @@ enum CommandLineProgram {
         case .importPatroni, .importRepmgr:
             ImportCommand(conversation: conversation, configuration: configuration).run()
         case .backupConfigure: RepositoryCommand(conversation: conversation).run()
-        case .backupCreate, .backupList: BackupCommand(conversation: conversation).run()
+        case .backupCreate: BackupCommand(conversation: conversation).create()
+        case .backupList: BackupCommand(conversation: conversation).list()
         case .backupVerify: VerifyCommand(conversation: conversation).run()
         case .restore: RestoreCommand(conversation: conversation, configuration: configuration).run()
         case .upgrade: UpgradeCommand(conversation: conversation).run()

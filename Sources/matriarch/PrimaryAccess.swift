@@ -8,8 +8,6 @@ import Postgres
 struct PrimaryAccess {
     let configuration: Configuration
 
-    init(_ configuration: Configuration) { self.configuration = configuration }
-
     /// libpq's connection parameters. PGUSER and PGPASSWORD take precedence.
     ///
     /// - Throws: where there is no proxy.

@@ -7,16 +7,14 @@ import Postgres
 struct BackupCommand: Subcommand {
     let conversation: Conversation
 
-    func run() -> ExitCode { invocation.entry.id == .backupList ? list() : create() }
-
-    private func list() -> ExitCode {
+    func list() -> ExitCode {
         // Longer than the agent lets a reading of the repository take.
         conversation.show(CatalogReport.self, silence: .seconds(3600)) {
-            StandardOutput.write(lines: BackupListView($0, now: WallClock.now().seconds).lines)
+            StandardOutput.write(lines: BackupListView(report: $0, now: WallClock.now().seconds).lines)
         }
     }
 
-    private func create() -> ExitCode {
+    func create() -> ExitCode {
         var (story, hasBegun) = (BackupStory(isTerminal: StandardOutput.isTerminal), false)
         let reply = conversation.ask(
             nil, conversation.agentArguments, as: BackupProgress.self,

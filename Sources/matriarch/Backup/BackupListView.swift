@@ -4,10 +4,8 @@ import Supervision
 
 /// What `matriarch backup list` prints.
 struct BackupListView {
-    private let report: CatalogReport
-    private let now: Int64
-
-    init(_ report: CatalogReport, now: Int64) { (self.report, self.now) = (report, now) }
+    let report: CatalogReport
+    let now: Int64
 
     private var hasVersions: Bool { report.backups.contains { $0.major != report.major } }
 

@@ -21,9 +21,7 @@ struct RepositoryArguments {
     private static let mostFileBytes = 64 << 10
 
     let invocation: Invocation
-    var environment = ChildProcess.ownEnvironment
-
-    init(_ invocation: Invocation) { self.invocation = invocation }
+    let environment = ChildProcess.ownEnvironment
 
     /// The whole repository, for a command that has no cluster to fill in the rest. Its stanza is empty:
     /// `PgBackRest.stanzas` finds it.

@@ -64,7 +64,7 @@ struct RepositoryCommand: Subcommand {
             else { throw Problem(description: "--keep \(text): must be days, from 1 to \(Self.mostDays)") }
             request.retentionDays = days
         }
-        request.repository = try RepositoryArguments(invocation).change()
+        request.repository = try RepositoryArguments(invocation: invocation).change()
         return request
     }
 

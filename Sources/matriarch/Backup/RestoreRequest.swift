@@ -56,7 +56,8 @@ struct RestoreRequest {
         {
             throw Problem(description: "--\(flag.name): needs --repository")
         }
-        repository = invocation.has("repository") ? try RepositoryArguments(invocation).repository() : nil
+        repository =
+            invocation.has("repository") ? try RepositoryArguments(invocation: invocation).repository() : nil
     }
 
     private static func copy(_ invocation: Invocation) throws(Problem) -> (directory: String, port: UInt16)? {

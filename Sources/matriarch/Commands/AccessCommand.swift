@@ -7,17 +7,10 @@ import Supervision
 struct AccessCommand: Subcommand {
     let conversation: Conversation
 
-    func run() -> ExitCode {
-        let commands: [CommandID: () -> ExitCode] = [
-            .accessSet: set, .accessShow: show, .accessCheck: check, .accessReset: { change(conversation) },
-        ]
-        return commands[invocation.entry.id]?() ?? .usage
-    }
-
     // MARK: changing
 
     /// The files are read here, with the operator's rights. Their content travels in place of the operand.
-    private func set() -> ExitCode {
+    func set() -> ExitCode {
         var request = invocation
         do {
             let path = { (word: String) in word == "-" ? "/dev/stdin" : word }
@@ -27,6 +20,8 @@ struct AccessCommand: Subcommand {
         } catch { return fail(.refused, "\(error)") }
         return change(Conversation(socketPath: conversation.socketPath, invocation: request))
     }
+
+    func reset() -> ExitCode { change(conversation) }
 
     private func change(_ conversation: Conversation) -> ExitCode {
         let isDryRun = invocation.has("dry-run")
@@ -43,7 +38,8 @@ struct AccessCommand: Subcommand {
         }
         var away: [String] = []
         let closing = "The change is in force on all reachable members"
-        let code = ChangeCommand(conversation).run(closing: closing, isRepeatable: true) { report in
+        let code = ChangeCommand(conversation: conversation).run(closing: closing, isRepeatable: true) {
+            report in
             away = report.security?.pending ?? []
             return !report.members.contains { $0.reachable && away.contains($0.name) }
         }
@@ -57,7 +53,7 @@ struct AccessCommand: Subcommand {
 
     // MARK: telling
 
-    private func show() -> ExitCode {
+    func show() -> ExitCode {
         conversation.show(AccessListing.self) { listing in
             StandardOutput.write(invocation.has("maps") ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
@@ -65,7 +61,7 @@ struct AccessCommand: Subcommand {
         }
     }
 
-    private func check() -> ExitCode {
+    func check() -> ExitCode {
         let reply = conversation.ask(nil, conversation.agentArguments, as: AccessDecision.self)
         return reply.then { decision in
             if invocation.wantsJSON { StandardOutput.write(json: reply.json ?? []) }

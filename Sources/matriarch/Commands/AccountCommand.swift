@@ -25,12 +25,13 @@ struct AccountCommand: Subcommand {
         return .done
     }
 
-    private var access: PrimaryAccess { PrimaryAccess(configuration) }
+    private var access: PrimaryAccess { PrimaryAccess(configuration: configuration) }
     private var asksAgent: Bool { access.isPrivileged && !access.namesOtherRole }
 
     @discardableResult
     private func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {
-        let agent = AgentAccounts(conversation, holdTime: configuration.proxyHoldTime)
+        let agent = AgentAccounts(
+            send: { conversation.progress(after: $0) }, holdTime: configuration.proxyHoldTime)
         if asksAgent, let outcome = try agent.perform(request) { return outcome }
         return try access.accounts().perform(request)
     }
@@ -41,7 +42,7 @@ struct AccountCommand: Subcommand {
     private func endElsewhere(after outcome: AccountOutcome) {
         guard let role = outcome.roleID else { return }
         let request = AccountRequest(.endSessions, role)
-        let agent = AgentAccounts(conversation, holdTime: .zero)
+        let agent = AgentAccounts(send: { conversation.progress(after: $0) }, holdTime: .zero)
         for member in conversation.status()?.members ?? [] where member.role == .replica {
             // This request may be repeated, and a standby may serve readers while its agent is down.
             if asksAgent, (try? agent.perform(request, on: member.name)) != nil { continue }

@@ -7,12 +7,7 @@ import Supervision
 struct ChangeCommand: Subcommand {
     let conversation: Conversation
     /// How long to watch before the rest is left to the cluster.
-    private let timeout: Duration
-
-    init(_ conversation: Conversation, timeout: Duration = .seconds(60)) {
-        self.conversation = conversation
-        self.timeout = timeout
-    }
+    var timeout = Duration.seconds(60)
 
     /// - Parameters:
     ///   - isDone: whether a status shows that the change is made.

@@ -12,7 +12,7 @@ struct ConfigCommand: Subcommand {
             return fail(error.exitCode, "\(error)")
         }
         // A shorter lease takes effect only after the longer one has expired everywhere.
-        let change = ChangeCommand(conversation, timeout: .seconds(90))
+        let change = ChangeCommand(conversation: conversation, timeout: .seconds(90))
         var waiting: String?
         let code = change.run(closing: "The change is committed for all members", isRepeatable: true) {
             let now = Self.waiting(for: wanted, in: $0)

@@ -10,7 +10,7 @@ struct ConnectCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
-    private var access: PrimaryAccess { PrimaryAccess(configuration) }
+    private var access: PrimaryAccess { PrimaryAccess(configuration: configuration) }
 
     /// Becomes psql, or ends as psql does; returns only when it can't.
     func run() -> ExitCode {

@@ -29,8 +29,7 @@ struct DoctorCommand: Subcommand {
         guard findings.contains(where: \.needsHands) else { return .done }
         // On a terminal the verdict has just been printed below the findings.
         if invocation.wantsJSON || !StandardOutput.isTerminal {
-            let verdict = DoctorView(findings: findings, screen: .current).verdict
-            warn("\(verdict)")
+            warn(DoctorView(findings: findings, screen: .current).verdict)
         }
         return .refused
     }

@@ -47,7 +47,7 @@ struct ForceCommand: Subcommand {
     /// Waits until a primary accepts writes.
     private func follow() -> ExitCode {
         if let before { return FailoverCommand(conversation: conversation).awaitSurvivor(before) }
-        return ChangeCommand(conversation).watch("The cluster takes writes again", \.writable)
+        return ChangeCommand(conversation: conversation).watch("The cluster takes writes again", \.writable)
     }
 
     /// Asks the agent what would be lost. The plan is nil if a primary accepts writes in the meantime.

@@ -10,7 +10,7 @@ struct MemberChangeCommand: Subcommand {
 
     func remove() -> ExitCode {
         if let code = preliminaries() { return code }
-        let code = ChangeCommand(conversation).run(closing: "\(name) is removed") { report in
+        let code = ChangeCommand(conversation: conversation).run(closing: "\(name) is removed") { report in
             !report.members.isEmpty && !report.members.contains { $0.name == name }
         }
         if code == .done { knowledge.forEach(conversation.tell) }
@@ -31,12 +31,14 @@ struct MemberChangeCommand: Subcommand {
     }
 
     func promoteVoter() -> ExitCode {
-        ChangeCommand(conversation).run(closing: "\(name) votes") { isVoter(in: $0) == true }
+        ChangeCommand(conversation: conversation).run(closing: "\(name) votes") { isVoter(in: $0) == true }
     }
 
     func demoteVoter() -> ExitCode {
         preliminaries()
-            ?? ChangeCommand(conversation).run(closing: "\(name) votes no more") { isVoter(in: $0) == false }
+            ?? ChangeCommand(conversation: conversation).run(closing: "\(name) votes no more") {
+                isVoter(in: $0) == false
+            }
     }
 
     /// Carries out `--dry-run`, or asks before automatic failover ends.

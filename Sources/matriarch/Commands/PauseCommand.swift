@@ -6,10 +6,10 @@ struct PauseCommand {
     let conversation: Conversation
 
     func pause() -> ExitCode {
-        ChangeCommand(conversation).run(closing: "The cluster is paused", \.paused)
+        ChangeCommand(conversation: conversation).run(closing: "The cluster is paused", \.paused)
     }
 
     func resume() -> ExitCode {
-        ChangeCommand(conversation).run(closing: "The cluster is not paused") { !$0.paused }
+        ChangeCommand(conversation: conversation).run(closing: "The cluster is not paused") { !$0.paused }
     }
 }

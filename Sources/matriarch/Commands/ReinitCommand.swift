@@ -10,7 +10,7 @@ struct ReinitCommand: Subcommand {
     func run() -> ExitCode {
         let name = invocation["node"] ?? ""
         var hasBegun = false
-        let change = ChangeCommand(conversation, timeout: ReinitCommand.cloneTimeout)
+        let change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
         return change.run(closing: "\(name) is cloned and streaming again") { report in
             guard let line = report.members.first(where: { $0.name == name }) else { return false }
             if [.cloning, .joining].contains(line.state) { hasBegun = true }

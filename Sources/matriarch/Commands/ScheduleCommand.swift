@@ -29,7 +29,7 @@ struct ScheduleCommand: Subcommand {
             return FailoverCommand(conversation: conversation(at: nil)).run()
         }
         var isLost = false
-        let code = ChangeCommand(conversation(at: time.seconds)).run(closing: nil) { report in
+        let code = ChangeCommand(conversation: conversation(at: time.seconds)).run(closing: nil) { report in
             let isKept = report.scheduled?.contains { $0.kind == kind && $0.at == time.seconds } == true
             isLost = !isKept && RestoreTime.now < RestoreTime(seconds: time.seconds)
             return true
@@ -43,7 +43,7 @@ struct ScheduleCommand: Subcommand {
     }
 
     func abortRestart() -> ExitCode {
-        ChangeCommand(conversation).run(closing: nil) { report in
+        ChangeCommand(conversation: conversation).run(closing: nil) { report in
             let name = invocation["node"]
             return report.scheduled?.contains { $0.kind == .restart && $0.member?.name == name } != true
         }
@@ -52,7 +52,8 @@ struct ScheduleCommand: Subcommand {
     /// Cancels the switchover that is under way, and otherwise the one that is scheduled.
     func abortSwitchover() -> ExitCode {
         var waiting: ScheduledCommand?
-        let code = ChangeCommand(conversation).run(closing: "No switchover is under way") { report in
+        let code = ChangeCommand(conversation: conversation).run(closing: "No switchover is under way") {
+            report in
             waiting = report.scheduled?.first { $0.kind == .switchover }
             return report.switchoverTo == nil
         }

@@ -22,7 +22,6 @@ struct FailoverStory: SwitchoverStory {
     private let siblings: [String]
     /// The members to wait for: those that were healthy before, the old primary and the target.
     private let awaited: Set<String>
-    private let addresses: [String: String]
     private let before: StatusReport
     private var stage = Stage.stopping
     private var healthy: Set<String> = []
@@ -43,8 +42,6 @@ struct FailoverStory: SwitchoverStory {
         old = before.primary ?? before.leader ?? "none"
         siblings = before.members.map(\.name).filter { $0 != target && $0 != before.primary }
         awaited = Set(before.members.filter(\.serving).map(\.name)).union([old, target])
-        addresses = Dictionary(
-            before.members.map { ($0.name, $0.address) }, uniquingKeysWith: { first, _ in first })
     }
 
     var isComplete: Bool { stage == .complete }
@@ -137,7 +134,9 @@ struct FailoverStory: SwitchoverStory {
         }
     }
 
-    private func address(_ name: String) -> String { addresses[name] ?? name }
+    private func address(_ name: String) -> String {
+        before.members.first { $0.name == name }?.address ?? name
+    }
 }
 
 /// Reports an automatic failover, whose single steps are in `matriarch events`.
