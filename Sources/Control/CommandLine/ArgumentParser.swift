@@ -47,9 +47,6 @@ public enum ArgumentParser {
     }
 
     private static func parseOwn(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
-        if arguments.isEmpty {
-            throw UsageError(description: "a command is missing\n" + HelpText.pointer(for: nil))
-        }
         if arguments == ["--version"] || arguments == ["-V"] { return .version }
         if arguments.count == 2, arguments[0] == "--generate",
             let generated = GeneratedText(rawValue: arguments[1])
@@ -137,10 +134,7 @@ public enum ArgumentParser {
         return (words, flags, [])
     }
 
-    static func takesValue(_ name: String) -> Bool {
-        let flags = CommandTable.all.flatMap(\.flags) + CommandTable.commonFlags
-        return flags.contains { $0.name == name && $0.value != nil }
-    }
+    static func takesValue(_ name: String) -> Bool { CommandTable.valueFlags.contains { $0.name == name } }
 
     // MARK: The command
 

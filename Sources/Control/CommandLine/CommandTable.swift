@@ -74,9 +74,9 @@ public struct CommandEntry: Hashable, Sendable {
     }
 
     /// The table's flags and the common ones.
-    public func flag(_ name: String) -> CommandFlag? {
-        (flags + CommandTable.commonFlags).first { $0.name == name }
-    }
+    var allFlags: [CommandFlag] { flags + CommandTable.commonFlags }
+
+    public func flag(_ name: String) -> CommandFlag? { allFlags.first { $0.name == name } }
 }
 
 public enum CommandTable {
@@ -93,6 +93,8 @@ public enum CommandTable {
             cluster, membership, care, settings, accounts, access, sessions, certificates, rotation, backups,
             upgrade, migration, tools,
         ].joined())
+
+    static let valueFlags = all.flatMap(\.allFlags).filter { $0.value != nil }
 
     static let queryExits: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
     static let retryExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain]

@@ -31,17 +31,9 @@ enum Completion {
             ?? "One of: " + followers(of: word).map(\.name).joined(separator: ", ") + "."
     }
 
-    private static func flags(of entry: CommandEntry) -> [CommandFlag] {
-        entry.flags + CommandTable.commonFlags
-    }
-
-    private static let valueFlags = (CommandTable.all.flatMap(\.flags) + CommandTable.commonFlags).filter {
-        $0.value != nil
-    }
-
     /// The flags whose value is of that kind, as a pattern of `case`.
     private static func pattern(_ include: (CommandFlag) -> Bool) -> String {
-        Set(valueFlags.filter(include).map { "--" + $0.name }).sorted().joined(separator: " | ")
+        Set(CommandTable.valueFlags.filter(include).map { "--" + $0.name }).sorted().joined(separator: " | ")
     }
 
     // MARK: bash
@@ -51,7 +43,7 @@ enum Completion {
             "        '\(word)') next='\(followers(of: word).map(\.name).joined(separator: " "))' ;;\n"
         }
         let commands = names.map { name, entry in
-            let words = flags(of: entry).map { "--" + $0.name }.joined(separator: " ")
+            let words = entry.allFlags.map { "--" + $0.name }.joined(separator: " ")
             let operand = entry.operand?.value == "NODE" ? " $(_matriarch_members)" : ""
             return "        '\(name)' | '\(name) '*) next=\"\(words)\(operand)\" ;;\n"
         }
@@ -96,7 +88,7 @@ enum Completion {
             return "        \(word)) words=(\(described(pairs).dropFirst())) ;;\n"
         }
         let commands = names.map { name, entry in
-            let specifications = flags(of: entry).map { " " + zshFlag($0).shellQuoted }.joined()
+            let specifications = entry.allFlags.map { " " + zshFlag($0).shellQuoted }.joined()
             let operand =
                 entry.operand.map { " " + ("1:\($0.value):" + zshValues($0.value)).shellQuoted } ?? ""
             return "        '\(name)') _arguments\(specifications)\(operand) ;;\n"
@@ -159,7 +151,7 @@ enum Completion {
             let operands =
                 entry.operand?.value == "NODE" ? [line("__matriarch_typed \(name)", operand, "member")] : []
             return operands
-                + flags(of: entry).map { flag in
+                + entry.allFlags.map { flag in
                     line("__matriarch_in \(name)", "-l \(flag.name)" + fishValues(flag.value), flag.help)
                 }
         }

@@ -38,35 +38,10 @@ public enum HelpText {
             \(permission(entry))
 
             flags:
-            \(columns((entry.flags + CommandTable.commonFlags).map { ($0.usage, $0.help) }))
+            \(columns(entry.allFlags.map { ($0.usage, $0.help) }))
             exit codes:
             \(columns(codes.map { ("\($0.rawValue)", $0.meaning) }))
             """
-    }
-
-    /// docs/operate/commands.md.
-    public static var reference: String {
-        func table(_ heading: String, _ rows: [(String, String)]) -> String {
-            let lines = rows.map { "| `\($0)` | \($1) |\n".replacing(#/(\S)\|(\S)/#) { "\($0.1)\\|\($0.2)" } }
-            return rows.isEmpty ? "" : "\n| \(heading) | meaning |\n|---|---|\n" + lines.joined()
-        }
-        let sections = CommandTable.all.map { entry in
-            let others = entry.aliases.isEmpty ? "" : " Also `\(entry.aliases.joined(separator: "`, `"))`."
-            let title = ([entry.name] + (entry.operand.map { [$0.usage] } ?? [])).joined(separator: " ")
-            return "\n## \(title)\n\n\(entry.summary)\n\(entry.details)\n\(permission(entry))\(others)\n"
-                + table("flag", entry.flags.map { ($0.usage, $0.help) })
-        }
-        return """
-            # Commands
-
-            <!-- Made from the table of commands by `make docs`. -->
-
-            Run `matriarch` on any member: the local agent answers, or forwards the command to the leader.
-            Every command takes these flags:
-
-            """ + table("flag", CommandTable.commonFlags.map { ($0.usage, $0.help) })
-                + table("exit code", ExitCode.allCases.map { ("\($0.rawValue)", $0.meaning) })
-                + sections.joined()
     }
 
     /// Where to read more, for the end of an error.
@@ -74,7 +49,7 @@ public enum HelpText {
         "see: matriarch \(entry.map { $0.name + " " } ?? "")--help"
     }
 
-    private static func permission(_ entry: CommandEntry) -> String {
+    static func permission(_ entry: CommandEntry) -> String {
         switch (entry.place, entry.isReadOnly) {
         case (.program, _): "Runs without an agent."
         case (_, true): "Any user of the machine may run it."

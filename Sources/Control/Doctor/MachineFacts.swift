@@ -10,11 +10,6 @@ public struct MachineFacts: Hashable, Sendable {
         public var path: String
         public var freeBytes: UInt64
 
-        public init(setting: String, path: String, freeBytes: UInt64) {
-            self.setting = setting
-            self.path = path
-            self.freeBytes = freeBytes
-        }
     }
 
     public var disks: [Disk] = []
