@@ -38,8 +38,11 @@ struct SourcePassword {
         case .fetchSlots(var plan):
             plan.source = settled(plan.source)
             return .fetchSlots(plan)
+        case .makeRoom(var plan):
+            plan.source = plan.source.map { settled($0) }
+            return .makeRoom(plan)
         case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .promote, .configure,
-            .tendSlots, .checkpoint, .archive, .makeRoom, .upgrade:
+            .tendSlots, .checkpoint, .archive, .upgrade:
             return order
         }
     }
