@@ -1,3 +1,4 @@
+internal import Config
 internal import Consensus
 package import Platform
 package import Supervision
@@ -231,13 +232,12 @@ package struct ManagedSettings {
     /// Puts our line at the end of postgresql.conf, where it wins over all before it.
     private func include() throws(SystemError) -> Bool {
         let path = instance.data("postgresql.conf")
-        let ours = Array(Self.includeLine.utf8)
-        var lines = try Self.lines(of: path)
-        while lines.last?.isEmpty == true { lines.removeLast() }
-        if lines.last == ours[...] { return false }
-        lines.removeAll { $0 == ours[...] }
-        lines.append(ours[...])
-        try Files.rewrite(path, Array(lines.joined(separator: [Self.newline])) + [Self.newline])
+        let ours = SettingLine(Array(Self.includeLine.utf8)[...])
+        var lines = try SettingLine.all(in: path)
+        while lines.last?.bytes.isEmpty == true { lines.removeLast() }
+        if lines.last?.bytes == ours.bytes { return false }
+        lines.removeAll { $0.bytes == ours.bytes }
+        try Files.rewrite(path, SettingLine.text(of: lines + [ours]))
         return true
     }
 
@@ -245,22 +245,11 @@ package struct ManagedSettings {
     /// on until a restart when the backup policy goes, and Postgres would then keep all WAL.
     private func provideIdleCommand() throws(SystemError) {
         let path = instance.data("postgresql.conf")
-        let lines = try Self.lines(of: path)
-        if lines.contains(where: { ["archive_command", "archive_library"].contains(Self.key(ofLine: $0)) }) {
-            return
-        }
+        let lines = try SettingLine.all(in: path)
+        if lines.contains(where: { $0.name == "archive_command" || $0.name == "archive_library" }) { return }
         // As the first line it overrides no included file.
-        let idle = Array("archive_command = '\(ArchiveSettings.idleCommand)'".utf8)
-        try Files.rewrite(path, Array(([idle[...]] + lines).joined(separator: [Self.newline])))
-    }
-
-    private static let newline = UInt8(ascii: "\n")
-    /// The size limit of a configuration file, far above what people write.
-    private static let mostBytes = 16 << 20
-
-    /// The lines of somebody else's file, as bytes: what is no UTF-8 in it goes back as it came.
-    private static func lines(of path: String) throws(SystemError) -> [ArraySlice<UInt8>] {
-        try Files.readAll(path, limit: mostBytes).split(separator: newline, omittingEmptySubsequences: false)
+        let idle = SettingLine("archive_command", ArchiveSettings.idleCommand)
+        try Files.rewrite(path, SettingLine.text(of: [idle] + lines))
     }
 
     /// Removes managed keys from postgresql.auto.conf, which would win over our file. For a Postgres that is
@@ -271,13 +260,13 @@ package struct ManagedSettings {
         let path = instance.data("postgresql.auto.conf")
         guard Files.exists(path) else { return [] }
         var removed: [String] = []
-        let kept = try Self.lines(of: path).filter { line in
-            guard let key = Self.key(ofLine: line), isManaged(key) else { return true }
+        let kept = try SettingLine.all(in: path).filter { line in
+            guard let key = line.name, isManaged(key) else { return true }
             removed.append(key)
             return false
         }
         if !removed.isEmpty {
-            try Files.rewrite(path, Array(kept.joined(separator: [Self.newline])))
+            try Files.rewrite(path, SettingLine.text(of: kept))
         }
         return removed
     }
@@ -285,16 +274,8 @@ package struct ManagedSettings {
     /// Does what ALTER SYSTEM does, for a Postgres that is stopped or allows none. A nil value is a reset.
     func setInAutomaticFile(_ name: String, to value: String?) throws(SystemError) {
         let path = instance.data("postgresql.auto.conf")
-        var lines = try Self.lines(of: path).filter { !$0.isEmpty && Self.key(ofLine: $0) != name }
-        if let value { lines.append(Array("\(name) = \(value.asSettingValue)".utf8)[...]) }
-        try Files.rewrite(path, lines.flatMap { $0 + [Self.newline] })
-    }
-
-    private static func key(ofLine line: ArraySlice<UInt8>) -> String? {
-        let text = String(decoding: line, as: UTF8.self)
-        let key = text.drop { $0 == " " || $0 == "\t" }.prefix {
-            $0.isLetter || $0.isNumber || $0 == "_" || $0 == "."
-        }
-        return key.isEmpty ? nil : key.lowercased()
+        var lines = try SettingLine.all(in: path).filter { !$0.bytes.isEmpty && $0.name != name }
+        if let value { lines.append(SettingLine(name, value)) }
+        try Files.rewrite(path, SettingLine.text(of: lines))
     }
 }
