@@ -6,39 +6,33 @@ internal import Synchronization
 /// Runs the operation that each `PostgresOrder` stands for.
 extension OperationContext {
     func outcome(of order: PostgresOrder) -> PostgresOutcome {
-        let result: PostgresOutcome.Result
-        var found = Findings()
+        var outcome = PostgresOutcome(result: .done, report: PostgresReport(state: .starting, takenAt: .zero))
         do {
-            result = try perform(SourcePassword(instance: instance).settled(in: order), &found)
+            let result = try perform(SourcePassword(instance: instance).settled(in: order), &outcome)
+            outcome.result = result
         } catch let error as Impossible {
-            result = .impossible(error.description)
+            outcome.result = .impossible(error.description)
         } catch {
-            result = .failed("\(error)")
+            outcome.result = .failed("\(error)")
         }
-        var outcome = PostgresOutcome(
-            result: result, report: Self.report(by: statusQuery), slots: found.slots)
-        (outcome.archive, outcome.hasLostHold) = (found.archive, found.hasLostHold)
-        (outcome.diskSurvey, outcome.fitsClone) = (found.diskSurvey, found.fitsClone)
+        outcome.report = Self.report(by: statusQuery)
         return outcome
     }
 
-    /// What an operation has found, even if it then failed.
-    private struct Findings {
-        var slots: SlotReport?
-        var archive: ArchiveOutcome?
-        var hasLostHold = false
-        var diskSurvey: String?
-        var fitsClone: Bool?
-    }
-
-    private func perform(_ order: PostgresOrder, _ found: inout Findings) throws -> PostgresOutcome.Result {
+    /// - Parameter found: gets what the operation has found, even if it then fails.
+    private func perform(_ order: PostgresOrder, _ found: inout PostgresOutcome) throws
+        -> PostgresOutcome.Result
+    {
         switch order {
         case .initialize(let attempt, let credentials):
             try Initialize(attempt: attempt, credentials: credentials).run(in: self)
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
         case .stop(let bound, let draining, let dispensable):
-            found.slots = try Stop(bound: bound, draining: draining, leavingBehind: dispensable).run(in: self)
+            if draining > .zero { Drain(context: self).drain(within: draining) }
+            found.slots = try SlotPositions(context: self).keepingSlotPositions {
+                try Shutdown(context: self).stop(bound, leavingBehind: dispensable)
+            }
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
         case .promote(let plan): return try Promote(plan: plan).run(in: self)

@@ -54,11 +54,9 @@ public final class PostgresExecutor {
     ) {
         let cancellation = Cancellation()
         running[job] = cancellation
-        let forwarder = MessageForwarder(
-            loop: loop,
-            tell: { [weak self] message in
-                if self?.running[job] != nil { messages(message) }
-            })
+        let forwarder = Forwarder<OperationMessage>(loop: loop) { [weak self] message in
+            if self?.running[job] != nil { messages(message) }
+        }
         // One poll is enough after a background operation, most of which run every few seconds. A decision
         // that waits for standbys asks for close polling itself.
         let isBackground = order.kind.lane != .foreground
@@ -72,9 +70,15 @@ public final class PostgresExecutor {
             case .archive: archive
             case .upgrade: upgrade
             }
+        let work: @Sendable () -> PostgresOutcome = { [instance, guardEndpoint, verified, catalogArchives] in
+            let context = OperationContext(
+                instance: instance, guardEndpoint: guardEndpoint, verified: verified,
+                cancellation: cancellation, tell: { forwarder.post($0) }, statusQuery: lane.statusQuery,
+                catalogArchives: catalogArchives)
+            defer { if !lane.keepsSession { lane.statusQuery.disconnect() } }
+            return context.outcome(of: order)
+        }
         do {
-            let work = lane.work(
-                order, instance, guardEndpoint, verified, catalogArchives, cancellation, forwarder.tell)
             try lane.thread.submit(work) { [weak self] outcome in
                 self?.running[job] = nil
                 if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
@@ -86,10 +90,8 @@ public final class PostgresExecutor {
             running[job] = nil
             Log.error("an operation on Postgres could not be queued", [("reason", error.description)])
             let report = poller.latest ?? PostgresReport(state: .starting, takenAt: .zero)
-            let answer = Confined {
-                completion(PostgresOutcome(result: .failed(error.description), report: report))
-            }
-            loop.post(answer.run)
+            let outcome = PostgresOutcome(result: .failed(error.description), report: report)
+            Forwarder(loop: loop, handler: completion).post(outcome)
         }
     }
 
@@ -141,11 +143,7 @@ public final class PostgresExecutor {
     public func stop() {
         for cancellation in running.values { cancellation.cancel() }
         rest.cancel()
-        foreground.thread.stop()
-        background.thread.stop()
-        checkpoints.thread.stop()
-        archive.thread.stop()
-        upgrade.thread.stop()
+        for lane in [foreground, background, checkpoints, archive, upgrade] { lane.thread.stop() }
     }
 }
 
@@ -157,8 +155,8 @@ private final class OperationLane: @unchecked Sendable {
     private static let limit = 16
 
     let thread: WorkerThread
-    private let statusQuery: StatusQuery
-    private let keepsSession: Bool
+    let statusQuery: StatusQuery
+    let keepsSession: Bool
 
     init(_ name: String, _ loop: EventLoop, _ instance: PostgresInstance, keepsSession: Bool)
         throws(SystemError)
@@ -166,21 +164,6 @@ private final class OperationLane: @unchecked Sendable {
         thread = try WorkerThread(name: name, loop: loop, capacity: Self.limit)
         statusQuery = StatusQuery(instance)
         self.keepsSession = keepsSession
-    }
-
-    func work(
-        _ order: PostgresOrder, _ instance: PostgresInstance, _ guardEndpoint: GuardEndpoint,
-        _ verified: Verified, _ catalogArchives: CatalogArchiveSource?,
-        _ cancellation: Cancellation, _ tell: @escaping @Sendable (OperationMessage) -> Void
-    ) -> @Sendable () -> PostgresOutcome {
-        { [self] in
-            let context = OperationContext(
-                instance: instance, guardEndpoint: guardEndpoint, verified: verified,
-                cancellation: cancellation, tell: tell,
-                statusQuery: statusQuery, catalogArchives: catalogArchives)
-            defer { if !keepsSession { statusQuery.disconnect() } }
-            return context.outcome(of: order)
-        }
     }
 }
 
@@ -196,28 +179,12 @@ final class Cancellation: Sendable {
     }
 }
 
-/// Brings an operation's messages from a worker thread to the loop.
+/// Brings a value from any thread to a handler on the loop, a turn later.
 ///
-/// `@unchecked Sendable`: the closure is made on the loop and only called there.
-private final class MessageForwarder: @unchecked Sendable {
-    private let loop: EventLoop
-    private let handler: (OperationMessage) -> Void
+/// `@unchecked Sendable`: the handler is made on the loop and only called there.
+private struct Forwarder<Value: Sendable>: @unchecked Sendable {
+    let loop: EventLoop
+    let handler: (Value) -> Void
 
-    init(loop: EventLoop, tell: @escaping (OperationMessage) -> Void) {
-        self.loop = loop
-        handler = tell
-    }
-
-    func tell(_ message: OperationMessage) {
-        loop.post { [self] in handler(message) }
-    }
-}
-
-/// Work that is made on the loop and done on the loop, a turn later.
-///
-/// `@unchecked Sendable`: it only passes through the loop's mailbox.
-private struct Confined: @unchecked Sendable {
-    let work: () -> Void
-    init(_ work: @escaping () -> Void) { self.work = work }
-    @Sendable func run() { work() }
+    func post(_ value: Value) { loop.post { self.handler(value) } }
 }
