@@ -68,9 +68,8 @@ package struct AccessRules {
         do throws(AccessError) {
             let rules = try ClientRules(policy)
             try rules.check(on: instance.version)
-            if !isRunning || !isWritten(rules), case .refused(let error) = TrialServer(instance).load(rules) {
-                throw error
-            }
+            // Rules that could not be tried are taken.
+            if !isRunning || !isWritten(rules) { _ = try TrialServer(instance).obstacle(toLoading: rules) }
             if configuration.security?.needsClientAddress == true {
                 classes = try ClientClasses(rules.rules, own)
             }

@@ -2,32 +2,20 @@ internal import Platform
 
 /// Has a trial server load access rules, without their coming into force anywhere.
 extension TrialServer {
-    package enum Outcome: Equatable {
-        case loaded
-        case refused(AccessError)
-        /// The server did not get as far as the rules.
-        case unknown(String)
-    }
-
-    package func load(_ client: ClientRules) -> Outcome {
+    /// - Returns: why the rules could not be tried; nil when they were loaded.
+    package func obstacle(toLoading client: ClientRules) throws(AccessError) -> String? {
+        let refusal: AccessError?
         do {
-            return try inDirectory { directory in
+            refusal = try inDirectory { directory in
                 try writeSettings(in: directory, for: client)
-                return try firstError(client, in: directory).map(Outcome.refused) ?? .loaded
+                return try firstError(client, in: directory)
             }
         } catch {
             Log.warning("the access rules could not be tried", [("error", "\(error)")])
-            return .unknown("\(error)")
+            return "\(error)"
         }
-    }
-
-    /// - Returns: why the rules could not be tried; nil when they were loaded.
-    package func obstacle(toLoading client: ClientRules) throws(AccessError) -> String? {
-        switch load(client) {
-        case .loaded: return nil
-        case .refused(let error): throw error
-        case .unknown(let reason): return reason
-        }
+        if let refusal { throw refusal }
+        return nil
     }
 
     private func writeSettings(in directory: String, for client: ClientRules) throws {

@@ -71,18 +71,16 @@ package struct ControlData: Hashable, Sendable {
             lsn: try value("Minimum recovery ending location") { LSN($0) })
         segmentBytes = try value("Bytes per WAL segment") { UInt64($0) }
         required = [:]
-        for name in [
-            "max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_xacts",
-            "max_locks_per_xact",
-        ] {
-            let setting = Self.settingNames[name] ?? name
+        for (name, setting) in Self.settingNames {
             required[setting] = try value("\(name) setting"[...]) { Int($0) }
         }
     }
 
-    /// The full names of the settings that pg_controldata abbreviates.
+    /// The required settings as pg_controldata abbreviates them, and their full names.
     private static let settingNames = [
-        "max_prepared_xacts": "max_prepared_transactions", "max_locks_per_xact": "max_locks_per_transaction",
+        ("max_connections", "max_connections"), ("max_worker_processes", "max_worker_processes"),
+        ("max_wal_senders", "max_wal_senders"), ("max_prepared_xacts", "max_prepared_transactions"),
+        ("max_locks_per_xact", "max_locks_per_transaction"),
     ]
 
     private static func state(_ text: String) -> State {

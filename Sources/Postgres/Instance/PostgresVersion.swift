@@ -5,39 +5,27 @@ package struct PostgresVersion {
 
     static let supported = 14...18
 
-    enum Feature {
+    struct Feature {
         /// What every supported version has.
-        case baseline
+        static let baseline = Feature(since: PostgresVersion.supported.lowerBound)
         /// `pg_database.datcollversion` records the collation version of a database.
-        case databaseCollationVersions
-        case unloggedSequences
+        static let databaseCollationVersions = Feature(since: 15)
+        static let unloggedSequences = Feature(since: 15)
         /// The setting `transaction_timeout` exists.
-        case transactionTimeout
+        static let transactionTimeout = Feature(since: 17)
         /// Event triggers can fire at login, and the setting `event_triggers` turns all of them off.
-        case loginTriggers
+        static let loginTriggers = Feature(since: 17)
         /// The shutdown checkpoint saves the position of every logical slot.
-        case slotPositionsSavedAtShutdown
+        static let slotPositionsSavedAtShutdown = Feature(since: 17)
         /// `pg_upgrade` from this version keeps logical slots and the state of subscriptions.
-        case upgradeKeepsLogicalReplication
+        static let upgradeKeepsLogicalReplication = Feature(since: 17)
         /// `initdb` turns data checksums on unless it is told not to.
-        case checksumsByDefault
+        static let checksumsByDefault = Feature(since: 18)
         /// `pg_upgrade` to this version keeps most of the planner's statistics.
-        case upgradeKeepsStatistics
+        static let upgradeKeepsStatistics = Feature(since: 18)
 
         /// The first major version that has the feature.
-        var since: Int {
-            switch self {
-            case .baseline: PostgresVersion.supported.lowerBound
-            case .databaseCollationVersions: 15
-            case .unloggedSequences: 15
-            case .transactionTimeout: 17
-            case .loginTriggers: 17
-            case .slotPositionsSavedAtShutdown: 17
-            case .upgradeKeepsLogicalReplication: 17
-            case .checksumsByDefault: 18
-            case .upgradeKeepsStatistics: 18
-            }
-        }
+        let since: Int
     }
 
     func has(_ feature: Feature) -> Bool { major >= feature.since }

@@ -5,12 +5,6 @@ internal import Supervision
 ///
 /// One statement and not one for each role: each is a round trip, and the poller makes it every second.
 struct Facts {
-    struct Receiver {
-        var status: String
-        var host: String
-        var port: String
-        var conninfo: String
-    }
 
     var isRecovering: Bool
     var systemIdentifier: UInt64?
@@ -24,7 +18,8 @@ struct Facts {
     var segmentBytes: UInt64
     /// A standby's recovery has got to this timeline at least.
     var recoveryTimeline: Timeline
-    var receiver: Receiver?
+    /// The walreceiver, while it streams.
+    var stream: (source: String, conninfo: String)?
     /// When the settings were last loaded, as Postgres prints it.
     var settingsLoaded: String?
     /// Whether replay is paused; nil on a primary.
@@ -72,9 +67,8 @@ struct Facts {
         replayState = row[15]
         hasWeakSubscriptions = row[16] == "t"
         slotDigest = row[17]
-        if let status = row[10] {
-            receiver = Receiver(
-                status: status, host: row[11] ?? "", port: row[12] ?? "", conninfo: row[13] ?? "")
+        if row[10] == "streaming" {
+            stream = ("\(row[11] ?? ""):\(row[12] ?? "")", row[13] ?? "")
         }
     }
 

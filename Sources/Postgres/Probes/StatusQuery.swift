@@ -168,12 +168,12 @@ final class StatusQuery {
 
     private func describeStandby(_ facts: Facts, _ report: inout PostgresReport) throws {
         report.replayed = facts.replayed
-        report.streaming = facts.receiver?.status == "streaming"
-        if report.streaming, let receiver = facts.receiver {
-            report.streamingFrom = "\(receiver.host):\(receiver.port)"
+        report.streaming = facts.stream != nil
+        if let stream = facts.stream {
+            report.streamingFrom = stream.source
             // A stream that is reported without a name is not the wanted one, and is begun anew.
-            let isAsSet = tls.isFollowed(by: receiver.conninfo)
-            report.streamingName = isAsSet ? Facts.applicationName(receiver.conninfo) : nil
+            let isAsSet = tls.isFollowed(by: stream.conninfo)
+            report.streamingName = isAsSet ? Facts.applicationName(stream.conninfo) : nil
         }
         guard let end = [facts.received, facts.replayed].compactMap({ $0 }).max() else { return }
         let wal = WALDirectory(instance.dataDirectory)

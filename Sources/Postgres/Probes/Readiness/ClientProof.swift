@@ -161,12 +161,13 @@ struct ClientProof {
             return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))
         }
         let rules = plan.access.flatMap { try? ClientRules($0) }
+        let wouldLoad = try? rules.map { try TrialServer(instance).obstacle(toLoading: $0) == nil }
         report.faults.append(
             ReadinessFault(
                 .rules, failure,
                 remedy:
                     "change that rule (`matriarch access set`), or give \(plan.own.member) what it needs",
                 barsClients: true,
-                restartMends: rules.map { TrialServer(instance).load($0) == .loaded } ?? false))
+                restartMends: wouldLoad == true))
     }
 }
