@@ -67,7 +67,7 @@ package final class AccessMatcher {
                     union select roleid from pg_auth_members join own on member = own.oid)
                 select rolname from pg_roles join own using (oid)
                 """
-            groups[user] = try query(statement, [user]).cells.compactMap { $0[0] }
+            groups[user] = try query(statement, [user]).firstColumn
         }
         return groups[user]?.contains { $0.utf8.elementsEqual(group.utf8) } ?? false
     }

@@ -161,7 +161,7 @@ public struct Accounts {
             order by 1
             """, [role.oid])
         if rows.cells.isEmpty { return nil }
-        let databases = rows.cells.compactMap { $0[0] }.joined(separator: ", ")
+        let databases = rows.firstColumn.joined(separator: ", ")
         return PostgresError.refused(
             doing, "it owns objects in \(databases): drop them, or transfer them with `reassign owned`")
     }
@@ -173,7 +173,7 @@ public struct Accounts {
             where s.refclassid = 'pg_authid'::regclass and s.refobjid = $1::oid
             and d.datname <> current_database()
             """, [role.oid])
-        return rows.cells.compactMap { $0[0] }
+        return rows.firstColumn
     }
 
     // MARK: databases

@@ -199,7 +199,7 @@ extension PostgresInstance {
             trial.needRestart = rows.cells.filter { $0[1] == "t" }.compactMap { $0[0] }
             let own = try MemberSetting.all(by: session, until: deadline)
             trial.overruled = own.filter { $0.origin == .alterSystem && names.contains($0.name) }.map(\.name)
-            let known = Set(rows.cells.compactMap { $0[0] })
+            let known = Set(rows.firstColumn)
             // A name with a dot belongs to an extension, which may not be loaded.
             trial.unknown = names.filter { !known.contains($0) && !$0.contains(".") }
         } catch {

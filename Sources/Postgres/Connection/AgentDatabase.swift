@@ -34,7 +34,7 @@ package struct AgentDatabase {
 
     /// Records which databases and superusers exist now. Only one thread may call this.
     func remember(by session: Session, until deadline: Int64) throws {
-        let names = try session.query(Self.question, until: deadline).cells.compactMap { $0[0] }
+        let names = try session.query(Self.question, until: deadline).firstColumn
         let text = names.map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
         try SpareLogin(instance: instance).remember(by: session, until: deadline)
@@ -108,6 +108,16 @@ extension PostgresInstance {
             guard error.state?.isLockout == true else { throw error }
             return try SpareLogin(instance: self).open(parameters, after: error, until: deadline)
         }
+    }
+
+    /// The kept session, or else a new one, which is kept unless it is in a borrowed database.
+    func session(keptIn kept: inout Session?, _ settings: [String] = [], until deadline: Int64)
+        throws(PostgresError) -> Session
+    {
+        if let kept, !kept.isBroken { return kept }
+        let session = try openSession(settings, until: deadline)
+        kept = session.isBorrowed ? nil : session
+        return session
     }
 
     package func openSession(with parameters: [String: String], until deadline: Int64) throws(PostgresError)

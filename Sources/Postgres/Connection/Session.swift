@@ -19,6 +19,8 @@ package final class Session {
         package init(cells: [[String?]] = []) { self.cells = cells }
 
         package var first: [String?]? { cells.first }
+        /// The values of the first column, without NULLs.
+        var firstColumn: [String] { cells.compactMap { $0[0] } }
         /// The first column of the first row.
         package var value: String? { cells.first?.first ?? nil }
     }

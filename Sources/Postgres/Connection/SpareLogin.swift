@@ -32,7 +32,7 @@ struct SpareLogin {
             select rolname from pg_roles where rolsuper and rolcanlogin and rolname <> current_user
             order by oid limit 8
             """
-        let names = try session.query(question, until: deadline).cells.compactMap { $0[0] }
+        let names = try session.query(question, until: deadline).firstColumn
         let text = names.filter(Self.isPlain).map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
     }

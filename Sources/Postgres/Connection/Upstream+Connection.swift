@@ -25,8 +25,7 @@ extension Upstream {
     /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password
     /// and the options separately.
     func connection(from instance: PostgresInstance) -> String {
-        let shown = parameters(from: instance).filter { $0.key != "password" && $0.key != "options" }
-        return shown.map { "\($0)='\($1.escaped("\\'"))'" }.sorted().joined(separator: " ")
+        parameters(from: instance).filter { $0.key != "password" && $0.key != "options" }.asConnectionString
     }
 
     /// Opens a session in the database where the primary's agent has given the replication role its rights.
@@ -46,6 +45,10 @@ extension Upstream {
 
     /// The line for a password file that serves this connection only. Colons and backslashes are escaped.
     var passwordLine: String { "*:*:*:*:\(password.escaped(":\\"))\n" }
+}
+
+extension [String: String] {
+    var asConnectionString: String { map { "\($0)=\($1.asSettingValue)" }.sorted().joined(separator: " ") }
 }
 
 extension String {

@@ -21,7 +21,7 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
 
     /// `2026-12-18 14:00:00.25+00`, which Postgres and `read` both understand.
     public var description: String {
-        let whole = WallClock.iso8601((microseconds / 1_000_000, 0)).prefix(19).replacing("T", with: " ")
+        let whole = BackupText.time(microseconds / 1_000_000)
         var fraction = "." + String(1_000_000 + microseconds % 1_000_000).dropFirst()
         while fraction.last == "0" { fraction.removeLast() }
         return whole + (fraction == "." ? "" : fraction) + "+00"

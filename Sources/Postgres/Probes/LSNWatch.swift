@@ -96,13 +96,7 @@ public final class LSNWatch: Sendable {
         if let failure, !Deadline.isPast(failure.until) { return giveUp(because: failure.text) }
         do throws(PostgresError) {
             let due = Deadline.after(Self.budget)
-            let usable: Session
-            if let session {
-                usable = session
-            } else {
-                usable = try instance.openSession(until: due)
-                session = usable.isBorrowed ? nil : usable
-            }
+            let usable = try instance.session(keptIn: &session, until: due)
             let lsn = try usable.query(Self.question, until: due).value.flatMap { LSN($0) } ?? .zero
             settle { wait, now in
                 if wait.target.map({ $0 <= lsn }) ?? true { return .reached(lsn) }

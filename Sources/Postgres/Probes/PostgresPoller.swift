@@ -66,8 +66,7 @@ public final class PostgresPoller: Sendable {
     /// Turns close polling on or off, for a decision that waits for standbys. Any thread may call this.
     public func lookClosely(_ isWanted: Bool) {
         let was = isClose.exchange(isWanted, ordering: .acquiringAndReleasing)
-        // If the queue is full, a wake-up is pending already.
-        if isWanted, !was { _ = bell.push(true) }
+        if isWanted, !was { lookOnce() }
     }
 
     /// Whether acknowledged writes must survive a failover, those of subscriptions too. From any thread.

@@ -108,13 +108,8 @@ public final class StatisticsSampler: Sendable {
     }
 
     func ask(_ memory: inout Memory) throws(PostgresError) -> [Answer] {
-        let session: Session
-        if let kept = memory.session, !kept.isBroken {
-            session = kept
-        } else {
-            session = try instance.openSession(Self.settings, until: Deadline.after(Self.budget))
-            memory.session = session.isBorrowed ? nil : session
-        }
+        let deadline = Deadline.after(Self.budget)
+        let session = try instance.session(keptIn: &memory.session, Self.settings, until: deadline)
         var answers: [Answer] = []
         for question in questions(session.version.major) {
             if let kept = memory.answers[question.statement], !Deadline.isPast(kept.until) {

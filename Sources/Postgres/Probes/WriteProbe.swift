@@ -71,9 +71,7 @@ public final class WriteProbe: Sendable {
     /// The commit waits for standbys as clients' commits do, whatever is set for the agent's role or
     /// database.
     private func commit(_ session: inout Session?, openingUntil due: Int64) throws(PostgresError) {
-        let usable: Session
-        if let session { usable = session } else { usable = try instance.openSession(until: due) }
-        session = usable.isBorrowed ? nil : usable
+        let usable = try instance.session(keptIn: &session, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         _ = try usable.query(
             SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true)",

@@ -28,11 +28,12 @@ struct UpgradeRehearsal {
             [
                 "--schema-only", "--no-tablespaces", "--no-subscriptions", "--no-role-passwords", "--no-sync",
                 "--no-password", "--lock-wait-timeout=10s", "--file=\(dump)", "--database=\(database)",
-                "--dbname=\(Self.connection(instance.localParameters))",
+                "--dbname=\(instance.localParameters.asConnectionString)",
             ])
         let said = try old.running { _ in
             try old.run(
-                "psql", ["-X", "-q", "--output=/dev/null", "--file=\(dump)", Self.connection(old.parameters)])
+                "psql",
+                ["-X", "-q", "--output=/dev/null", "--file=\(dump)", old.parameters.asConnectionString])
         }
         let errors = said.split(separator: "\n").compactMap { $0.firstMatch(of: #/: ERROR:  (.*)/#)?.1 }
             .filter { $0 != "role \"\(source.firstRole)\" already exists" }
@@ -40,9 +41,5 @@ struct UpgradeRehearsal {
         let text =
             "the rehearsal lacks a part of the schema: \(errors.count) statements failed, first: \(first)"
         return [Finding(.warning, "rehearsal", text)]
-    }
-
-    static func connection(_ parameters: [String: String]) -> String {
-        parameters.map { "\($0)=\($1.asSettingValue)" }.sorted().joined(separator: " ")
     }
 }

@@ -107,7 +107,7 @@ struct UpgradeStep {
         }
         if analyzes, context.verified.analyzedUpgrade != plan.id {
             let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []
-            let server = "--maintenance-db=\(UpgradeRehearsal.connection(instance.localParameters))"
+            let server = "--maintenance-db=\(instance.localParameters.asConnectionString)"
             let (isSuccess, said) = try instance.attempt(
                 "vacuumdb", ["--all", "--analyze-in-stages", "--no-password", server] + kept,
                 within: nil, context.cancellation)

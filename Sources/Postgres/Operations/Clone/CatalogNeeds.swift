@@ -67,8 +67,9 @@ struct CatalogNeeds {
             let here = try? Files.list(answer.prefix { !$0.isNewline } + "/extension")
         else { return [] }
         let question = "select name from pg_available_extensions() order by name"
-        let missing = try source.query(question, until: Deadline.after(.seconds(15))).cells
-            .compactMap { $0[0] }.filter { !here.contains($0 + ".control") }
+        let missing = try source.query(question, until: Deadline.after(.seconds(15))).firstColumn.filter {
+            !here.contains($0 + ".control")
+        }
         guard !missing.isEmpty else { return [] }
         let text = "the extensions \(Self.some(missing)) (matriarch doctor says if a database uses them)"
         return [Lack(text: text, isVital: false)]

@@ -46,9 +46,7 @@ struct LinkedSettings {
     /// The names of settings files in a directory of the source.
     static func names(in path: String, at source: Session) throws -> [String] {
         let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
-        return try source.query(question, [path], until: Deadline.after(.seconds(15))).cells.compactMap {
-            $0[0]
-        }
+        return try source.query(question, [path], until: Deadline.after(.seconds(15))).firstColumn
     }
 
     /// A file in the source's data directory; nil when there is none.

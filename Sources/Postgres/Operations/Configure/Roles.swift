@@ -110,7 +110,7 @@ struct Roles {
             where setrole = (select oid from pg_roles where rolname = $1)
                   and setdatabase = (select oid from pg_database where datname = current_database())
             """, [role], until: context.deadline
-        ).cells.compactMap { $0[0] }
+        ).firstColumn
         for (name, value) in SessionOptions.ofReplicationRole(on: session.version)
         where !present.contains("\(name)=\(value)") {
             try alter(
@@ -173,7 +173,7 @@ struct Roles {
         if try session.query(mayConnect, [role], until: context.deadline).value != "t" {
             try alter(session, "grant connect on database %I to %I", [session.database, role])
         }
-        for function in missing.cells.compactMap({ $0[0] }) {
+        for function in missing.firstColumn {
             try alter(session, "grant execute on function \(function) to %I", [role])
         }
     }

@@ -14,7 +14,7 @@ struct SettingsReload {
             """
             select distinct lower(name) from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
             """, until: context.deadline)
-        let keys = rows.cells.compactMap { $0[0] }.filter {
+        let keys = rows.firstColumn.filter {
             context.settings.manages($0, under: configuration)
         }.sorted()
         if keys.isEmpty { return false }

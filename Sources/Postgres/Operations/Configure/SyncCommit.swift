@@ -200,7 +200,7 @@ struct SyncCommit {
         _ session: Session, _ standbys: ManagedConfiguration.SynchronousStandbys
     ) throws {
         let pids = try session.query("select pid from pg_stat_replication", until: context.deadline)
-        let list = pids.cells.compactMap { $0[0] }
+        let list = pids.firstColumn
         if list.isEmpty { return }
         _ = try session.query(Self.emptyRecord, until: context.deadline)
         let mark = try flushed(session)

@@ -52,7 +52,7 @@ struct SlotPromotion {
         let behind = try session.query(
             "select slot_name from pg_replication_slots where confirmed_flush_lsn < $1::pg_lsn", [end],
             until: context.deadline
-        ).cells.compactMap { $0[0] }
+        ).firstColumn
         let steps = steps.filter { behind.contains($0.slot) }
         for step in steps { try SlotCopies(context: context).endUser(of: step.slot, session) }
         if let failure = SlotCopies(context: context).advance(

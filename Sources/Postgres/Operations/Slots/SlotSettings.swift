@@ -32,7 +32,7 @@ struct SlotSettings {
                     until: context.deadline
                 )
                 return Self.awaited(
-                    requested, present: present.cells.compactMap { $0[0] }, standbys: standbys)
+                    requested, present: present.firstColumn, standbys: standbys)
             }
             if let (requested, value) = change, standbys != nil {
                 context.note(

@@ -47,7 +47,7 @@ struct Launcher {
     /// The names of all settings that are read at a start only.
     private func restartSettings() throws -> [String] {
         let question = "select lower(name) from pg_settings where context = 'postmaster'"
-        return try context.openSession().query(question, until: context.deadline).cells.compactMap { $0[0] }
+        return try context.openSession().query(question, until: context.deadline).firstColumn
     }
 
     /// - Returns: whether Postgres accepts sessions already.

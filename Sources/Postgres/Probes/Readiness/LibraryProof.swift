@@ -132,7 +132,7 @@ struct LibraryProof {
         }
         // 16384 is the first OID of users' objects, and 13 that of the language C.
         let question = "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
-        let libraries = try session.query(question, until: deadline).cells.compactMap { $0[0] }
+        let libraries = try session.query(question, until: deadline).firstColumn
         if let last = visits[database], last.libraries == libraries, last.isFlawless { return last }
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
