@@ -92,7 +92,6 @@ package struct ClientRules {
     /// The comment by which a generated line names the operator's line.
     static let originMark = " line "
 
-    /// The rules, a line each.
     var hbaLines: [String] { rules.map { Self.marked(AccessLine.text(of: $0.line.fields), $0.line) } }
     var identLines: [String] { maps.map { Self.marked(AccessLine.text(of: $0.fields), $0) } }
 

@@ -22,8 +22,6 @@ public struct Accounts {
         let isolatesApplications: Bool
     }
 
-    /// Connects.
-    ///
     /// - Parameters:
     ///   - target: libpq's keywords that say where the primary is reached, and as whom: a superuser.
     ///   - neededRoles: those that the cluster can't do without.

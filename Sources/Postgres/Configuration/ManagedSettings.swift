@@ -136,7 +136,6 @@ package struct ManagedSettings {
         Entry("password_encryption", "scram-sha-256"),
     ]
 
-    /// The lines of our file.
     private func values(
         _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: Tuning?
     ) throws -> [(String, String)] {

@@ -34,7 +34,6 @@ public struct ReplicationTLS: Hashable, Sendable {
         ]
     }
 
-    /// The connection parameters for libpq.
     var parameters: [String: String] {
         let own = ["sslcert": memberFile, "sslkey": memberFile]
         guard isRequired else { return own }

@@ -4,7 +4,6 @@ public struct SQLState: Hashable, Sendable, CustomStringConvertible {
 
     public init(_ code: String) { self.code = code }
 
-    /// The first two characters.
     public var category: Substring { code.prefix(2) }
     public var description: String { code }
 
@@ -40,7 +39,6 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
     }
 
     public let kind: Kind
-    /// What was being done.
     public let doing: String
     public let message: String
 

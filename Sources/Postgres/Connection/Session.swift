@@ -29,8 +29,6 @@ package final class Session {
 
     deinit { PQfinish(connection) }
 
-    /// Connects.
-    ///
     /// - Parameters:
     ///   - parameters: libpq's keywords. `host` should be a directory or an address: looking a name up
     ///     blocks.
@@ -61,7 +59,6 @@ package final class Session {
         return session
     }
 
-    /// Runs one statement with its values.
     package func query(
         _ statement: String, _ values: [String?] = [], until deadline: Int64
     ) throws(PostgresError) -> Rows {

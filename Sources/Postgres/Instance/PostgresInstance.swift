@@ -21,7 +21,6 @@ public struct PostgresInstance: Hashable, Sendable {
     /// Where Postgres makes its unix socket.
     public var socketDirectory: String
     public var port: Int
-    /// The value of `listen_addresses`.
     public var listenAddresses: String
     public var clusterName: String
     /// This role is used until the data directory itself says which role is the agent's.

@@ -59,7 +59,6 @@ package struct Tablespace: Hashable {
         return "\(escaped(path))=\(escaped(staging))"
     }
 
-    /// Lets the link of this tablespace in `directory` lead to `target`.
     func relink(in directory: String, to target: String) throws(SystemError) {
         try Files.replaceLink("\(directory)/pg_tblspc/\(oid)", to: target)
     }

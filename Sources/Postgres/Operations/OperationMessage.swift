@@ -1,4 +1,3 @@
-/// A message from a running operation.
 public enum OperationMessage: Hashable, Sendable {
     /// How far the operation is. The next progress message replaces this one.
     case progress(String)
@@ -13,6 +12,5 @@ public struct TransferProgress: Hashable, Sendable, CustomStringConvertible {
     public var bytes: UInt64
     public var total: UInt64
 
-    /// The progress as it is shown to the operator.
     public var description: String { "\(bytes >> 20) of \(total >> 20) MB copied" }
 }

@@ -43,8 +43,6 @@ public final class PostgresExecutor {
         upgrade = try OperationLane("pg-upgrade", loop, instance, keepsSession: false)
     }
 
-    /// Begins an operation.
-    ///
     /// - Parameters:
     ///   - messages: gets the progress and notes for the operator; never called after `completion`.
     ///   - completion: called exactly once, with a report taken after the operation's end.

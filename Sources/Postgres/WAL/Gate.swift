@@ -19,7 +19,6 @@ package struct Gate {
     /// The managed settings include this file.
     package var settingsFile: String { instance.data("matriarch_upstream.conf") }
 
-    /// The variables for the postmaster's environment.
     package var environment: [String: String] { ["PGSERVICEFILE": serviceFile] }
 
     var hasService: Bool { Files.exists(serviceFile) }

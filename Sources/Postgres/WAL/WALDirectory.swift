@@ -128,7 +128,6 @@ package struct WALDirectory {
         return least
     }
 
-    /// Removes history files durably.
     func removeHistories(where isUnwanted: (Timeline) -> Bool) throws(SystemError) -> [Timeline] {
         let unwanted = try historyTimelines().filter(isUnwanted)
         for timeline in unwanted { try Files.removeDurably("\(path)/\(WALNames.history(timeline))") }

@@ -14,7 +14,6 @@ struct WALFetcher {
 
     /// How many segments one rewind may fetch before a clone is the shorter way.
     static let limit = 256
-    /// The size of one read.
     private static let pieceBytes: UInt64 = 1 << 20
     private static let timeout = Duration.seconds(30)
 

@@ -4,7 +4,6 @@ internal import Supervision
 
 /// What one `ArchiveRound` leaves for the next. Without it a round only repeats work.
 struct ArchiveMemory: Sendable {
-    /// What the memory is about.
     struct Subject: Hashable, Sendable {
         var timeline: Timeline
         var command: String

@@ -9,7 +9,6 @@ struct Promote {
 
     /// This timeout counts only time without replay progress, so a long backlog may take longer.
     private static let promotionTimeout = Duration.seconds(60)
-    /// The time between two progress messages.
     private static let progressInterval = Duration.seconds(1)
 
     func run(in context: OperationContext) throws -> PostgresOutcome.Result {
