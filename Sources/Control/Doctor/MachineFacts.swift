@@ -9,7 +9,6 @@ public struct MachineFacts: Hashable, Sendable {
         public var setting: String
         public var path: String
         public var freeBytes: UInt64
-
     }
 
     public var disks: [Disk] = []

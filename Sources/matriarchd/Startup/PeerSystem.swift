@@ -48,5 +48,4 @@ struct PeerSystem {
         }
         return JSON.read(Status.self, from: answer.drop { $0 != UInt8(ascii: "{") })
     }
-
 }

@@ -31,8 +31,7 @@ extension Service {
         let nonce = SecureRandom.seed()
         let node = Node(
             settings: settings, durable: loaded.durable, promise: loaded.promise,
-            sameBoot: loaded.promise != nil,
-            nonce: nonce, seed: SecureRandom.seed(), now: Agent.now())
+            sameBoot: loaded.promise != nil, nonce: nonce, seed: SecureRandom.seed(), now: Agent.now())
         let reference = AgentReference()
         let keeper = try GuardKeeper(
             loop: loop, program: try configuration.guardProgram(),

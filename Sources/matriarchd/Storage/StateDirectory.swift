@@ -154,5 +154,4 @@ struct StateDirectory {
         let blanks = [UInt8](repeating: UInt8(ascii: " "), count: Self.promiseBytes - text.count)
         try Files.overwrite(promisePath, Array(text) + blanks, mode: 0o600)
     }
-
 }
