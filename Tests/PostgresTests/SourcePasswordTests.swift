@@ -48,6 +48,10 @@ import Testing
                     member: b.member.id, source: rotated(b.upstream(a, timeline: 1, valid: false)),
                     systemIdentifier: try #require(a.report.systemIdentifier),
                     configuration: b.configuration(asPrimary: false, timeline: 1))
+                var room = RoomPlan(
+                    path: a.postgres.dataDirectory, isDataValid: false, checkpoints: false, onlyWriter: nil)
+                room.source = plan.source
+                #expect(b.attempt(.makeRoom(room)).fitsClone != nil)
                 try b.perform(.clone(plan))
                 #expect(
                     try b.perform(.startStandby(plan.configuration)).systemIdentifier == plan.systemIdentifier
