@@ -99,12 +99,12 @@ extension Accounts {
                 throw PostgresError.refused("creating \(name)", "the request has no password")
             }
             try createUser(name, password: password, isSuperuser: request.isSuperuser)
-        case .dropUser: outcome.roleID = try dropUser(name).oid
+        case .dropUser: outcome.roleID = try dropUser(name)
         case .createDatabase: try createDatabase(name, owner: request.owner)
         case .dropDatabase: try dropDatabase(name, isForced: request.isForced)
         case .attach: outcome.password = try attach(name, isSuperuser: request.isSuperuser)
-        case .detach: outcome.roleID = try detach(name).oid
-        case .endSessions: try endSessions(of: RoleID(oid: name))
+        case .detach: outcome.roleID = try detach(name)
+        case .endSessions: try endSessions(of: name)
         }
         return outcome
     }

@@ -83,8 +83,8 @@ extension Accounts {
 
     /// Ends an app's sessions and forbids its logins. An interrupted call can be repeated.
     ///
-    /// - Returns: the role's ID, for `endSessions`.
-    public func detach(_ name: String) throws(PostgresError) -> RoleID {
+    /// - Returns: the role's OID, for `endSessions`.
+    public func detach(_ name: String) throws(PostgresError) -> String {
         let doing = "detaching \(name)"
         let detached = Accounts.detachedName(name)
         guard let role = try findRole(name, doing) else {
@@ -100,7 +100,7 @@ extension Accounts {
         let newName = try Identifier.quoted(detached)
         try shutOut(role)
         try ask("alter role \(role.quoted) rename to \(newName)")
-        return RoleID(oid: role.oid)
+        return role.oid
     }
 
     private func findOwner(ofDatabase name: String) throws(PostgresError) -> String? {

@@ -107,8 +107,8 @@ public struct Accounts {
 
     /// Revokes a role's grants and drops the role. The call is refused while the role owns something.
     ///
-    /// - Returns: the role's ID, for `endSessions`.
-    public func dropUser(_ name: String) throws(PostgresError) -> RoleID {
+    /// - Returns: the role's OID, for `endSessions`.
+    public func dropUser(_ name: String) throws(PostgresError) -> String {
         let doing = "dropping \(name)"
         guard let role = try findRole(name, doing) else {
             throw PostgresError.refused(doing, "there is no such role")
@@ -127,7 +127,7 @@ public struct Accounts {
             try letIn(role)
             throw error
         }
-        return RoleID(oid: role.oid)
+        return role.oid
     }
 
     private func dropGrants(_ role: Role, _ elsewhere: [String]) throws(PostgresError) {
@@ -251,11 +251,6 @@ public struct Accounts {
         let isSuperuser: Bool
     }
 
-    /// The ID by which sessions know a role that can no longer log in.
-    public struct RoleID: Hashable, Sendable {
-        let oid: String
-    }
-
     @discardableResult
     func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
         try session.query(statement, values, until: Deadline.after(Accounts.timeout))
@@ -293,7 +288,7 @@ public struct Accounts {
     /// When this returns, the role has no session on the primary and cannot open one.
     func shutOut(_ role: Role) throws(PostgresError) {
         try ask("alter role \(role.quoted) nologin")
-        do throws(PostgresError) { try endSessions(of: RoleID(oid: role.oid)) } catch {
+        do throws(PostgresError) { try endSessions(of: role.oid) } catch {
             try letIn(role)
             throw error
         }
@@ -301,14 +296,14 @@ public struct Accounts {
 
     /// Ends a role's sessions until the server, which may be a standby, knows that the role may not log in.
     /// They are ended repeatedly, because a login may have been in progress.
-    func endSessions(of role: RoleID) throws(PostgresError) {
+    func endSessions(of oid: String) throws(PostgresError) {
         let deadline = Deadline.after(.seconds(20))
         let ending = """
             select (select count(pg_terminate_backend(pid)) from pg_stat_activity
                     where usesysid = $1::oid and backend_type in ('client backend', 'walsender'))
                    + (select count(*) from pg_roles where oid = $1::oid and rolcanlogin)
             """
-        while try session.query(ending, [role.oid], until: deadline).value != "0" {
+        while try session.query(ending, [oid], until: deadline).value != "0" {
             if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "ending the sessions") }
             Deadline.pause(.milliseconds(50))
         }

@@ -207,7 +207,7 @@ package struct WALDirectory {
     func reserve(_ timeline: Timeline, from current: Timeline) throws(SystemError) {
         _ = try removeHistories { $0 >= timeline }
         guard current < timeline else { return }
-        for number in current + 1..<max(timeline, current + 1) {
+        for number in current + 1..<timeline {
             let file = "\(path)/\(WALNames.history(number))"
             if Files.exists(file) { continue }
             try Files.replaceDurably(file, Array(Self.placeholder.utf8))

@@ -25,7 +25,7 @@ struct ArchiveRound {
 
         let bytes = primary.inherited.segmentBytes
         let upTo = min(LSN(own.firstUnarchived * bytes), backlog.firstOpen ?? primary.written)
-        let isBusy = own.isWaiting || backlog.hasWorkLeft
+        let isBusy = !own.ready.isEmpty || backlog.hasWorkLeft
         var outcome = ArchiveOutcome(
             upTo: max(upTo, min(plan.from ?? .zero, primary.written)),
             nextAt: isBusy ? primary.written : LSN((primary.segment + 1) * bytes))

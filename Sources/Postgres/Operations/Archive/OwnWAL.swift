@@ -14,8 +14,6 @@ struct OwnWAL {
         var blocker: String?
         /// The own segments that wait, and for how many seconds the oldest has.
         var queue = (segments: 0, seconds: Int64(0))
-
-        var isWaiting: Bool { !ready.isEmpty }
     }
 
     let primary: ArchivingPrimary
