@@ -80,12 +80,15 @@ public struct BackupRun: Sendable {
     private func awaitArchiving(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
         let deadline = Deadline.after(Self.settlingTime)
         while true {
-            let (mode, command) = try archiveSettings()
-            guard mode != "off" else {
+            let archiver: RunningArchiver
+            do { archiver = try RunningArchiver(instance, within: .seconds(10)) } catch {
+                throw BackupError("Postgres can't be asked whether it archives WAL: \(error)")
+            }
+            guard archiver.isOn else {
                 throw BackupError(
                     "Postgres must be restarted before it archives WAL: run `matriarch restart --rolling`")
             }
-            if command == tool.archiveCommand, try tool.isWritten(policy) { return }
+            if archiver.command == tool.archiveCommand, try tool.isWritten(policy) { return }
             guard isWanted(), !Deadline.isPast(deadline) else {
                 throw BackupError(
                     "Postgres does not archive WAL to \(policy.repository.location): see whether "
@@ -93,15 +96,5 @@ public struct BackupRun: Sendable {
             }
             Deadline.pause(.milliseconds(200))
         }
-    }
-
-    private func archiveSettings() throws(BackupError) -> (mode: String?, command: String?) {
-        let deadline = Deadline.after(.seconds(10))
-        do {
-            let row = try instance.openSession(until: deadline).query(
-                "select current_setting('archive_mode'), current_setting('archive_command')", until: deadline
-            ).first
-            return (row?[0], row?[1])
-        } catch { throw BackupError("Postgres can't be asked whether it archives WAL: \(error)") }
     }
 }

@@ -93,8 +93,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let instance = bench.instance
         try bench.checkVersion()
         try RepositoryDirectory(repository)?.checkPlace(on: instance)
-        let deadline = Deadline.after(.seconds(10))
-        let archiver = try RunningArchiver(try instance.openSession(until: deadline), until: deadline)
+        let archiver = try RunningArchiver(instance, within: .seconds(10))
         var outcome = Outcome()
         outcome.needsRestart = !archiver.isOn
         let isOurs = archiver.command.contains(PgBackRest(instance, stanza: "").directory + "/")
@@ -137,8 +136,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let tool = PgBackRest(instance, stanza: repository.stanza)
         let deadline = Deadline.after(.seconds(20))
         func isInForce() throws -> Bool {
-            let end = Deadline.after(.seconds(5))
-            let archiver = try RunningArchiver(try instance.openSession(until: end), until: end)
+            let archiver = try RunningArchiver(instance, within: .seconds(5))
             return try tool.isWritten(policy) && archiver.command == tool.archiveCommand
                 && archiver.library.isEmpty
         }
@@ -189,13 +187,14 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 }
 
 /// How the running Postgres archives.
-private struct RunningArchiver {
+struct RunningArchiver {
     let isOn: Bool
     let command: String
     let library: String
 
-    init(_ session: Session, until deadline: Int64) throws {
-        let row = try session.query(
+    init(_ instance: PostgresInstance, within limit: Duration) throws {
+        let deadline = Deadline.after(limit)
+        let row = try instance.openSession(until: deadline).query(
             """
             select current_setting('archive_mode'), current_setting('archive_command'),
             current_setting('archive_library', true)

@@ -62,7 +62,7 @@ struct RestoreReplay {
         _ outcome: inout Restore.Outcome, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws {
         let control = try ControlData.read(instance)
-        let tablespaces = RestoreTablespaces(restore, segmentBytes: control.segmentBytes)
+        let tablespaces = RestoreTablespaces(restore: restore, segmentBytes: control.segmentBytes)
         try Files.replace(restore.workDirectory + "/hba.conf", "local all all reject\n")
         try Files.replace(restore.workDirectory + "/ident.conf", "")
         try Files.replace(instance.data("recovery.signal"), "")

@@ -13,14 +13,10 @@ struct RestoreTablespaces {
     /// Relative to the data directory.
     static let changedSegments = "matriarch.restoring/wal"
 
-    private let restore: Restore
-    private let segmentBytes: UInt64
+    let restore: Restore
+    let segmentBytes: UInt64
     private var links: String { restore.instance.data("pg_tblspc") }
     private var changed: String { restore.instance.data(Self.changedSegments) }
-
-    init(_ restore: Restore, segmentBytes: UInt64) {
-        (self.restore, self.segmentBytes) = (restore, segmentBytes)
-    }
 
     func lock() throws(SystemError) { try system("chmod", links) { chmod(links, 0o500) } }
 
