@@ -54,9 +54,6 @@ extension Configuration {
 
 /// Applies one source after the other and keeps all that is wrong with them.
 struct ConfigurationReader {
-    /// Deeper nesting of include_dir is a circle.
-    static let maximumIncludeDepth = 10
-
     private(set) var configuration: Configuration
     private(set) var errors: [ConfigurationError] = []
     private(set) var notices: [ConfigurationNotice] = []
@@ -143,8 +140,8 @@ struct ConfigurationReader {
             }
             return take(line.key, line.value, from: origin)
         }
-        guard depth < Self.maximumIncludeDepth else {
-            let problem = "is nested more than \(Self.maximumIncludeDepth) deep; does it include itself?"
+        guard depth < SettingInclude.mostDepth else {
+            let problem = "is nested more than \(SettingInclude.mostDepth) deep; does it include itself?"
             return refuse(line.key, line.value, origin, problem)
         }
         include(directory: absolute(line.value, besides: path), from: origin, depth: depth + 1)

@@ -13,12 +13,6 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
     /// Nil: the same as the own `peer_port`.
     public let port: Int?
 
-    public init(host: String, port: Int? = nil, lookup: Lookup = .host) {
-        self.lookup = lookup
-        self.host = host
-        self.port = port
-    }
-
     public var description: String {
         let name = host.contains(":") && port != nil ? "[\(host)]" : host
         return (lookup == .allAddresses ? "dns:" : "") + name + (port.map { ":\($0)" } ?? "")
@@ -43,7 +37,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         guard isHost(host), !(isDNS && isNumeric(host)) else {
             throw .bad("has the entry '\(text)', which is not host, host:port, [v6]:port or dns:name")
         }
-        return PeerAddress(host: host, port: port, lookup: isDNS ? .allAddresses : .host)
+        return PeerAddress(lookup: isDNS ? .allAddresses : .host, host: host, port: port)
     }
 
     /// Separates the port; a bare IPv6 address has several colons and no port.

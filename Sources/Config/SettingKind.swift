@@ -13,9 +13,7 @@ struct SettingKind<Value: Hashable & Sendable>: Sendable {
             parse: { (text) throws(Refusal) -> Value? in text.isEmpty ? nil : try parse(text) },
             print: { value in value.map(print) ?? "" })
     }
-}
 
-extension SettingKind {
     /// The same for what may be turned off.
     var orOff: SettingKind<Value?> {
         SettingKind<Value?>(
@@ -27,31 +25,28 @@ extension SettingKind {
     }
 }
 
-extension SettingKind where Value == Duration {
-    static func duration(_ range: ClosedRange<Duration>) -> Self {
-        let allowed = "\(Quantity.text(range.lowerBound)) … \(Quantity.text(range.upperBound))"
+extension SettingKind where Value: Comparable {
+    private static func quantity(
+        _ range: ClosedRange<Value>, read: @escaping @Sendable (String) throws(Refusal) -> Value,
+        write: @escaping @Sendable (Value) -> String
+    ) -> Self {
+        let allowed = "\(write(range.lowerBound)) … \(write(range.upperBound))"
         return SettingKind(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> Duration in
-                let value = try Quantity.duration(text)
+            parse: { (text) throws(Refusal) -> Value in
+                let value = try read(text)
                 guard range.contains(value) else { throw .outside(allowed) }
                 return value
             },
-            print: { Quantity.text($0) })
+            print: write)
     }
-}
 
-extension SettingKind where Value == UInt64 {
-    static func size(_ range: ClosedRange<UInt64>) -> Self {
-        let allowed = "\(Quantity.text(bytes: range.lowerBound)) … \(Quantity.text(bytes: range.upperBound))"
-        return SettingKind(
-            allowed: allowed,
-            parse: { (text) throws(Refusal) -> UInt64 in
-                let value = try Quantity.bytes(text)
-                guard range.contains(value) else { throw .outside(allowed) }
-                return value
-            },
-            print: { Quantity.text(bytes: $0) })
+    static func duration(_ range: ClosedRange<Duration>) -> Self where Value == Duration {
+        quantity(range, read: Quantity.duration, write: { Quantity.text($0) })
+    }
+
+    static func size(_ range: ClosedRange<UInt64>) -> Self where Value == UInt64 {
+        quantity(range, read: Quantity.bytes, write: { Quantity.text(bytes: $0) })
     }
 }
 
