@@ -94,7 +94,7 @@ enum Endpoints {
     private static func check(
         _ words: String..., passes: @escaping @Sendable (HealthCheck) -> Bool
     ) -> HTTPEndpoint {
-        HTTPEndpoint(Array(words.dropLast()), summary: words.last ?? "") { report, request in
+        HTTPEndpoint(paths: Array(words.dropLast()), summary: words.last ?? "") { report, request in
             let isPassing = passes(HealthCheck(report: report, request: request))
             return .json(isPassing ? 200 : 503, PatroniDocuments.node(report, request.now))
         }

@@ -30,7 +30,9 @@ struct HTTPEndpoint: Sendable {
     let answer: @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
     /// What only Postgres can answer; nil for all that is known beforehand.
     var question: (@Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion)?
+}
 
+extension HTTPEndpoint {
     init(
         _ path: String, summary: String,
         question: @escaping @Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion
@@ -43,15 +45,6 @@ struct HTTPEndpoint: Sendable {
         _ path: String, summary: String,
         answer: @escaping @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
     ) {
-        self.init([path], summary: summary, answer: answer)
-    }
-
-    init(
-        _ paths: [String], summary: String,
-        answer: @escaping @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
-    ) {
-        self.paths = paths
-        self.summary = summary
-        self.answer = answer
+        self.init(paths: [path], summary: summary, answer: answer)
     }
 }

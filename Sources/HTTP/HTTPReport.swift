@@ -7,11 +7,11 @@ public import Supervision
 public struct HTTPReport: Sendable {
     /// BootClock time until which this node may call itself the writable primary: lease, open primary and
     /// write probe all taken into account. `.min` on any other node.
-    public var writableUntil: Int64
+    public var writableUntil = Int64.min
     /// BootClock time until which the rest may be believed without a newer report.
-    public var validUntil: Int64
-    public var state: MemberState
-    public var role: MemberRole
+    public var validUntil = Int64.min
+    public var state = MemberState.starting
+    public var role = MemberRole.none
     /// `streaming`, or nil. Patroni's other word, `in archive recovery`, takes a `restore_command`, and no
     /// standby here has one.
     public var replicationState: String?
@@ -20,7 +20,7 @@ public struct HTTPReport: Sendable {
     /// How far what was received is behind the primary; nil when that is not known.
     public var receivedLagBytes: UInt64?
     /// The lag up to which a replica counts as ready (`maximum_lag_on_failover`).
-    public var readyLagBytes: UInt64
+    public var readyLagBytes: UInt64 = 16 << 20
     /// Still a standby, and on its way to become the primary: it belongs into neither pool.
     public var isTakingOver = false
     /// A standby that is not ready, and that readers should leave to others.
@@ -56,7 +56,7 @@ public struct HTTPReport: Sendable {
     public var reason: String?
     public var status: StatusReport
     /// BootClock time until which `status.writable` may be repeated when it is true.
-    public var statusWritableUntil: Int64
+    public var statusWritableUntil = Int64.min
 
     /// For how many seconds the probes of the local Postgres did not pass.
     public struct ProbeSilence: Sendable {
@@ -103,15 +103,7 @@ public struct HTTPReport: Sendable {
     }
 
     /// A node of which nothing is known yet.
-    public init(status: StatusReport) {
-        self.status = status
-        writableUntil = .min
-        validUntil = .min
-        statusWritableUntil = .min
-        state = .starting
-        role = .none
-        readyLagBytes = 16 << 20
-    }
+    public init(status: StatusReport) { self.status = status }
 
     /// What is said for an agent that does not report.
     static let silence = "the agent has not reported in time"

@@ -75,7 +75,7 @@ public final class HTTPServer {
             }
             listeners = kept
             for address in addresses where !kept.contains(where: { Sockets.localAddress($0) == address }) {
-                try bind(address.on(port: self.port))
+                try bind(address.withPort(self.port))
             }
             if !isPaused { try resume() }
         } catch {
