@@ -143,11 +143,10 @@ public final class ChildProcess {
     /// - Parameter words: the name that it goes by, then its arguments.
     /// - Returns: why that failed.
     public static func become(_ path: String, _ words: [String]) -> SystemError {
-        var arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) }
-        arguments.append(nil)
-        defer { for argument in arguments { free(argument) } }
-        execv(path, arguments)
-        return SystemError(call: "execv", code: errno, detail: path)
+        withCStrings(words) { arguments in
+            execv(path, arguments)
+            return SystemError(call: "execv", code: errno, detail: path)
+        }
     }
 
     /// How the program ended; nil while it runs.

@@ -205,11 +205,7 @@ public final class EventLoop: @unchecked Sendable {
 
     private func runPosted() {
         drain(wake)
-        let work = mailbox.withLock { mailbox in
-            let work = mailbox.work
-            mailbox.work = []
-            return work
-        }
+        let work = mailbox.withLock { exchange(&$0.work, with: []) }
         for job in work { job() }
     }
 

@@ -60,14 +60,7 @@ extension Files {
         while true {
             let count = try system("read", source) { Glibc.read(from, &buffer, buffer.count) }
             if count == 0 { break }
-            var written = 0
-            while written < count {
-                written += try system("write", target) {
-                    buffer.withUnsafeBytes { bytes in
-                        write(to, bytes.baseAddress.map { $0 + written }, count - written)
-                    }
-                }
-            }
+            try writeFully(buffer[..<count], to: to, target)
         }
         try system("fsync", target) { fsync(to) }
     }

@@ -68,7 +68,7 @@ public enum Files {
         let flags = O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW
         let fd = try system("open", path) { open(path, flags, mode) }
         defer { Glibc.close(fd) }
-        try writeFully(bytes, to: fd, path)
+        try writeFully(bytes[...], to: fd, path)
         return Int(try system("lseek", path) { lseek(fd, 0, SEEK_END) })
     }
 
@@ -192,12 +192,12 @@ public enum Files {
         let fd = try system("open", path) { open(path, flags, mode) }
         defer { close(fd) }
         try system("fchmod", path) { fchmod(fd, mode) }
-        try writeFully(bytes, to: fd, path)
+        try writeFully(bytes[...], to: fd, path)
         try system("fsync", path) { fsync(fd) }
     }
 
     /// Writes everything or throws; `path` is for the error.
-    static func writeFully(_ bytes: [UInt8], to fd: Int32, _ path: String) throws(SystemError) {
+    static func writeFully(_ bytes: ArraySlice<UInt8>, to fd: Int32, _ path: String) throws(SystemError) {
         var written = 0
         while written < bytes.count {
             written += try system("write", path) {

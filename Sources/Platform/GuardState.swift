@@ -41,9 +41,6 @@ public struct GuardState: Hashable, Sendable {
     /// tell.
     public let isDoomed: Bool
 
-    /// Postgres is alive and may write: an epoch is armed and its deadline ahead.
-    public func isArmed(at now: Int64) -> Bool { epoch != nil && postmaster != nil && deadline > now }
-
     /// Reads "mode=… epoch=… …"; nil for anything else. Unknown keys are a newer guard's, and left alone.
     init?(_ text: Substring) {
         var values: [Substring: Substring] = [:]
@@ -202,14 +199,7 @@ enum GuardPacket: Hashable, Sendable {
 
     /// The explanation is the last thing in the packet and may hold anything.
     private static func splitExplanation(_ text: Substring) -> (body: Substring, why: String) {
-        let mark = " why="
-        var start = text.startIndex
-        while start < text.endIndex {
-            if text[start...].hasPrefix(mark) {
-                return (text[..<start], String(text[start...].dropFirst(mark.count)))
-            }
-            start = text.index(after: start)
-        }
-        return (text, "")
+        guard let mark = text.firstRange(of: " why=") else { return (text, "") }
+        return (text[..<mark.lowerBound], String(text[mark.upperBound...]))
     }
 }

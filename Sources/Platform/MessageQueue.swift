@@ -19,7 +19,7 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         bell = try system("eventfd") { eventfd(0, Int32(EFD_CLOEXEC) | Int32(EFD_NONBLOCK)) }
     }
 
-    deinit { close(bell) }
+    deinit { Glibc.close(bell) }
 
     /// Adds an element.
     ///
@@ -37,11 +37,7 @@ public final class MessageQueue<Element: Sendable>: Sendable {
     /// Waits for elements and takes all of them, in order. Empty only when the queue is closed and used up.
     public func takeAll() -> [Element] {
         while true {
-            let (taken, closed) = state.withLock { state in
-                let taken = state.waiting
-                state.waiting = []
-                return (taken, state.closed)
-            }
+            let (taken, closed) = state.withLock { (exchange(&$0.waiting, with: []), $0.closed) }
             if !taken.isEmpty || closed { return taken }
             waitForBell()
         }
@@ -55,13 +51,7 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         return takeWaiting()
     }
 
-    private func takeWaiting() -> [Element] {
-        state.withLock { state in
-            let taken = state.waiting
-            state.waiting = []
-            return taken
-        }
-    }
+    private func takeWaiting() -> [Element] { state.withLock { exchange(&$0.waiting, with: []) } }
 
     /// Refuses further elements and lets `takeAll` come to its end.
     public func close() {
@@ -76,6 +66,4 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         // Another consumer may have been faster; the state is looked at again in any case.
         _ = read(bell, &counter, 8)
     }
-
-    private func close(_ fd: Int32) { _ = Glibc.close(fd) }
 }

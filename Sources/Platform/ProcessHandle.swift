@@ -29,10 +29,7 @@ public final class ProcessHandle {
     }
 
     /// Whether the process has ended (a zombie has).
-    public var hasEnded: Bool {
-        var look = pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)
-        return poll(&look, 1, 0) > 0
-    }
+    public var hasEnded: Bool { waitUntilGone(until: 0) }
 
     /// Waits for the end of the process (a zombie has ended).
     ///
@@ -57,10 +54,11 @@ extension ProcessTable {
     /// Those of them that work in the same directory, which is far cheaper to ask of every process than its
     /// parent. By its name: the directory of another may be on a mount that hangs.
     public static func children(besideTheirParent parent: Int32) throws(SystemError) -> [Entry] {
-        guard let home = link("cwd", of: parent) else { return try children(of: parent) }
-        let found = try children(of: parent) { link("cwd", of: $0) == home }
+        func directory(of pid: Int32) -> String? { Files.target(of: "/proc/\(pid)/cwd") }
+        guard let home = directory(of: parent) else { return try children(of: parent) }
+        let found = try children(of: parent) { directory(of: $0) == home }
         // It may have been renamed meanwhile.
-        return link("cwd", of: parent) == home ? found : try children(of: parent)
+        return directory(of: parent) == home ? found : try children(of: parent)
     }
 
     private static func children(of parent: Int32, among isCandidate: (Int32) -> Bool) throws(SystemError)
@@ -84,9 +82,6 @@ extension ProcessTable {
 
     /// Whether the process works in `directory` now.
     public static func isIn(_ directory: String, _ pid: Int32) -> Bool {
-        var wanted = stat()
-        var working = stat()
-        return stat(directory, &wanted) == 0 && stat("/proc/\(pid)/cwd", &working) == 0
-            && wanted.st_dev == working.st_dev && wanted.st_ino == working.st_ino
+        Files.isSame(directory, "/proc/\(pid)/cwd")
     }
 }

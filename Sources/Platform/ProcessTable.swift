@@ -74,16 +74,9 @@ public enum ProcessTable {
     /// The file that a process runs, and whether another has taken its place on the disk since; nil when it
     /// can't be seen.
     public static func program(_ pid: Int32) -> (path: String, isReplaced: Bool)? {
-        guard let path = link("exe", of: pid) else { return nil }
+        guard let path = Files.target(of: "/proc/\(pid)/exe") else { return nil }
         let gone = " (deleted)"
         return path.hasSuffix(gone) ? (String(path.dropLast(gone.count)), true) : (path, false)
-    }
-
-    /// Where a link in a process's directory leads; nil when that can't be seen.
-    static func link(_ name: String, of pid: Int32) -> String? {
-        var buffer = [UInt8](repeating: 0, count: 4096)
-        let count = readlink("/proc/\(pid)/\(name)", &buffer, buffer.count)
-        return count > 0 ? String(decoding: buffer[..<count], as: UTF8.self) : nil
     }
 
     /// With which words a process was started, its own name first; nil when that can't be seen.

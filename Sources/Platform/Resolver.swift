@@ -102,12 +102,7 @@ public final class Resolver {
         var entry = list
         while let current = entry?.pointee {
             entry = current.ai_next
-            var storage = sockaddr_storage()
-            let size = min(Int(current.ai_addrlen), MemoryLayout<sockaddr_storage>.size)
-            withUnsafeMutableBytes(of: &storage) { target in
-                target.copyMemory(from: UnsafeRawBufferPointer(start: current.ai_addr, count: size))
-            }
-            if let address = SocketAddress(storage), !addresses.contains(address) {
+            if let address = SocketAddress(at: current.ai_addr), !addresses.contains(address) {
                 addresses.append(address)
             }
         }

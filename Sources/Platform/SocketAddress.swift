@@ -51,15 +51,6 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         return true
     }
 
-    /// The same place on another port; a path has none.
-    public func on(port: UInt16) -> SocketAddress {
-        switch self {
-        case .ipv4(let bytes, _): .ipv4(bytes, port: port)
-        case .ipv6(let bytes, _, let scope): .ipv6(bytes, port: port, scope: scope)
-        case .unix: self
-        }
-    }
-
     /// Host and port of "host", "host:5501", "10.0.0.2:5501", "fdaa::3" or "[fdaa::3]:5501". Nil for a bad
     /// port or an empty host.
     public static func split(_ text: String) -> (host: String, port: UInt16?)? {
@@ -174,6 +165,17 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { fill($0, &length) }
         }
         return (result, result < 0 ? nil : SocketAddress(storage))
+    }
+
+    /// Nil unless it is an address of IPv4 or IPv6.
+    init?(at pointer: UnsafeMutablePointer<sockaddr>) {
+        var storage = sockaddr_storage()
+        let sizes: [Int32: Int] = [
+            AF_INET: MemoryLayout<sockaddr_in>.size, AF_INET6: MemoryLayout<sockaddr_in6>.size,
+        ]
+        guard let size = sizes[Int32(pointer.pointee.sa_family)] else { return nil }
+        withUnsafeMutableBytes(of: &storage) { $0.baseAddress?.copyMemory(from: pointer, byteCount: size) }
+        self.init(storage)
     }
 
     init?(_ storage: sockaddr_storage) {

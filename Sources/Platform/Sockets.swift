@@ -31,7 +31,7 @@ public enum Sockets {
     ///
     /// An IPv6 wildcard takes IPv6 only, so that "*" listens twice, once for each family.
     public static func listen(
-        on address: SocketAddress, kind: Kind = .stream, mode: UInt32 = 0o600, sharePort: Bool = false
+        on address: SocketAddress, kind: Kind = .stream, mode: UInt32 = 0o600
     ) throws(SystemError) -> Int32 {
         let fd = try make(address, kind)
         do {
@@ -39,7 +39,6 @@ public enum Sockets {
                 unlink(path)
             } else {
                 try set(fd, SOL_SOCKET, SO_REUSEADDR, 1)
-                if sharePort { try set(fd, SOL_SOCKET, SO_REUSEPORT, 1) }
                 if case .ipv6 = address { try set(fd, Int32(IPPROTO_IPV6), IPV6_V6ONLY, 1) }
             }
             try system("bind", "\(address)") { address.withSockaddr { bind(fd, $0, $1) } }
@@ -68,6 +67,31 @@ public enum Sockets {
             let code = errno
             if result != 0, code != EINPROGRESS, code != EINTR {
                 throw SystemError(call: "connect", code: code, detail: "\(address)")
+            }
+            return fd
+        } catch {
+            close(fd)
+            throw error
+        }
+    }
+
+    /// Linux's `IP_BIND_ADDRESS_NO_PORT`. Without it `bind` searches for a port that no connection to any
+    /// server has, nor one in TIME_WAIT, and a busy alias runs out of ports.
+    private static let bindAddressNoPort: Int32 = 24
+
+    /// Begins to connect to an IPv4 address of this machine from a loopback alias, as `connect` does.
+    public static func connect(to address: SocketAddress, alias: [UInt8]) throws(SystemError) -> Int32 {
+        guard case .ipv4 = address else {
+            throw SystemError(call: "connect", code: EAFNOSUPPORT, detail: "\(address)")
+        }
+        let source = SocketAddress.ipv4(alias, port: 0)
+        let fd = try system("socket") { socket(AF_INET, Kind.stream.type, 0) }
+        do throws(SystemError) {
+            try set(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
+            try set(fd, Int32(IPPROTO_IP), bindAddressNoPort, 1)
+            try system("bind", source.host) { source.withSockaddr { bind(fd, $0, $1) } }
+            try system("connect", "\(address)") { () -> Int32 in
+                address.withSockaddr { Glibc.connect(fd, $0, $1) == 0 || errno == EINPROGRESS ? 0 : -1 }
             }
             return fd
         } catch {
@@ -186,7 +210,9 @@ public enum Sockets {
         while let current = entry?.pointee {
             entry = current.ifa_next
             guard current.ifa_flags & UInt32(IFF_UP) != 0, let pointer = current.ifa_addr else { continue }
-            if let address = address(at: pointer), !address.isLoopback { found.append(address) }
+            guard let address = SocketAddress(at: pointer), !address.isLoopback else { continue }
+            if case .ipv6(let bytes, _, _) = address, bytes[0] == 0xFE, bytes[1] & 0xC0 == 0x80 { continue }
+            found.append(address)
         }
         return found.first { $0.family == AF_INET } ?? found.first
     }
@@ -247,23 +273,11 @@ public enum Sockets {
         return fd
     }
 
-    private static func set(_ fd: Int32, _ level: Int32, _ option: Int32, _ value: Int32) throws(SystemError)
-    {
+    /// Sets an option whose value is a number.
+    public static func set(_ fd: Int32, _ level: Int32, _ option: Int32, _ value: Int32) throws(SystemError) {
         var value = value
         try system("setsockopt", "option \(option)") {
             setsockopt(fd, level, option, &value, socklen_t(MemoryLayout<Int32>.size))
         }
-    }
-
-    private static func address(at pointer: UnsafeMutablePointer<sockaddr>) -> SocketAddress? {
-        var storage = sockaddr_storage()
-        let sizes: [Int32: Int] = [
-            AF_INET: MemoryLayout<sockaddr_in>.size, AF_INET6: MemoryLayout<sockaddr_in6>.size,
-        ]
-        guard let size = sizes[Int32(pointer.pointee.sa_family)] else { return nil }
-        withUnsafeMutableBytes(of: &storage) { $0.baseAddress?.copyMemory(from: pointer, byteCount: size) }
-        guard let address = SocketAddress(storage) else { return nil }
-        if case .ipv6(let bytes, _, _) = address, bytes[0] == 0xFE, bytes[1] & 0xC0 == 0x80 { return nil }
-        return address
     }
 }

@@ -15,27 +15,23 @@ public struct Thread: Sendable {
 
     private final class Start: Sendable {
         let name: String
-        let realtime: Bool
         let body: @Sendable () -> Void
-        init(name: String, realtime: Bool, body: @escaping @Sendable () -> Void) {
+        init(name: String, body: @escaping @Sendable () -> Void) {
             self.name = name
-            self.realtime = realtime
             self.body = body
         }
     }
 
     /// Starts a thread. One that is neither joined nor detached keeps its stack after its end.
     ///
-    /// - Parameters:
-    ///   - name: shown by ps and gdb; 15 bytes at most.
-    ///   - realtime: asks for SCHED_RR; where that is not permitted the thread runs with normal scheduling.
+    /// - Parameter name: shown by ps and gdb; 15 bytes at most.
     /// - Throws: when the system has no room for another thread.
     @discardableResult
     public static func start(
-        name: String, realtime: Bool = false, stackBytes: Int = standardStackBytes,
+        name: String, stackBytes: Int = standardStackBytes,
         _ body: @escaping @Sendable () -> Void
     ) throws(SystemError) -> Thread {
-        let start = Unmanaged.passRetained(Start(name: name, realtime: realtime, body: body))
+        let start = Unmanaged.passRetained(Start(name: name, body: body))
         var handle = pthread_t()
         let error = clinux_start_thread(&handle, stackBytes, Self.enter, start.toOpaque())
         if error != 0 {
@@ -50,7 +46,6 @@ public struct Thread: Sendable {
         guard let argument else { return nil }
         let start = Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
         clinux_name_thread(start.name)
-        if start.realtime { becomeRealtime() }
         start.body()
         return nil
     }

@@ -108,7 +108,7 @@ public struct TwoSlotFile: Sendable {
         guard Files.exists(path) else { return try Files.replaceDurably(path, bytes, mode: 0o600) }
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW) }
         defer { close(fd) }
-        try Files.writeFully(bytes, to: fd, path)
+        try Files.writeFully(bytes[...], to: fd, path)
         try system("ftruncate", path) { ftruncate(fd, bytes.count) }
         try system("fsync", path) { fsync(fd) }
     }

@@ -69,7 +69,7 @@ import Testing
         #expect(found.postmaster == started.postmaster)
         #expect(found.startTime == started.startTime)
         #expect(found.deadline == deadline)
-        #expect(found.isArmed(at: BootClock.now()))
+        #expect(found.epoch != nil && found.postmaster != nil && found.deadline > BootClock.now())
         #expect(ProcessTable.entry(try #require(found.postmaster))?.startTime == found.startTime)
         #expect(try second.expectDone(.renew(epoch: 1, deadline: deadline + 5)).deadline == deadline + 5)
         #expect(try node.query("SELECT 1") == "1")
