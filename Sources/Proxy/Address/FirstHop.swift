@@ -80,7 +80,7 @@ extension Session {
         case .bytes(let count):
             guard let sent = introduction.sent else { return takeChallenge(Array(room[..<count])) }
             guard room[0] == HopRequest.accepted else {
-                let reason = String(decoding: PeerHold.read(server.fd) ?? [], as: UTF8.self)
+                let reason = String(decoding: Sockets.take(from: server.fd) ?? [], as: UTF8.self)
                 return hopFailed("declines: \(Message.shortened(reason))")
             }
             self.introduction = nil

@@ -16,10 +16,7 @@ enum HopRequest {
     static let declined = UInt8(ascii: "D")
 
     static func bytes(for purpose: ProxyPurpose) -> [UInt8] {
-        let words = [UInt32(length), code].flatMap { word in
-            (0..<4).map { UInt8(truncatingIfNeeded: word >> (24 - 8 * $0)) }
-        }
-        return words + [purpose == .writes ? 0 : 1]
+        [UInt32(length), code].flatMap(\.bigEndianBytes) + [purpose == .writes ? 0 : 1]
     }
 }
 

@@ -54,7 +54,7 @@ final class EncryptedCancel: @unchecked Sendable {
 
     private func drain(_ fd: Int32, until deadline: Int64) {
         cancelHandler.loop.once(fd, .read, until: deadline) { [self] isReady in
-            if isReady, PeerHold.read(fd) != nil { return drain(fd, until: deadline) }
+            if isReady, Sockets.take(from: fd) != nil { return drain(fd, until: deadline) }
             close(fd)
             end(isReady ? .signalled : .unknown)
         }

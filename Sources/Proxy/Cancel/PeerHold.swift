@@ -13,9 +13,7 @@ struct HoldRequest: Equatable {
     let mark: UInt64
 
     var bytes: [UInt8] {
-        [UInt64(Self.length) << 32 | UInt64(Self.code), epoch, mark].flatMap { value in
-            (0..<8).map { UInt8(truncatingIfNeeded: value >> (56 - 8 * $0)) }
-        }
+        [UInt64(Self.length) << 32 | UInt64(Self.code), epoch, mark].flatMap(\.bigEndianBytes)
     }
 }
 
@@ -53,7 +51,7 @@ final class PeerHold {
                 return conclude(fd, nil, isInTime: isReady)
             }
             cancelHandler.loop.once(fd, .read, until: deadline) { [self] isReady in
-                conclude(fd, isReady ? Self.read(fd)?.first : nil, isInTime: isReady)
+                conclude(fd, isReady ? Sockets.take(from: fd)?.first : nil, isInTime: isReady)
             }
         }
     }
@@ -89,16 +87,6 @@ final class PeerHold {
         _ = try? Sockets.write(fd, [outcome.rawValue])
         close(fd)
     }
-
-    /// - Returns: nil when the connection is closed or broken.
-    static func read(_ fd: Int32) -> [UInt8]? {
-        var bytes = [UInt8](repeating: 0, count: 512)
-        switch bytes.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
-        case .bytes(let count): return Array(bytes[..<count])
-        case .wouldBlock: return []
-        case .closed, nil: return nil
-        }
-    }
 }
 
 extension Session {
@@ -126,7 +114,7 @@ extension CancelHandler {
             // If the write fails, the read below finds the connection closed.
             _ = try? Sockets.write(fd, [HoldRequest.holding])
             loop.once(fd, .read, until: BootClock.now() + Limit.hold) { [self] isReady in
-                let byte = isReady ? PeerHold.read(fd)?.first : nil
+                let byte = isReady ? Sockets.take(from: fd)?.first : nil
                 close(fd)
                 servedHolds -= 1
                 hold.end(byte.flatMap(ReplyHold.Outcome.init) ?? .unknown)

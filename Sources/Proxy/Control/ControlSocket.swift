@@ -128,18 +128,13 @@ final class ControlSocket {
     }
 
     private func receive(from fd: Int32) {
-        var packet = [UInt8](repeating: 0, count: Message.limit + 1)
-        let transfer = packet.withUnsafeMutableBytes { try? Sockets.read(fd, into: $0) }
-        switch transfer {
-        case .wouldBlock: return
-        case .closed, nil: drop(fd)
-        case .bytes(let count):
-            let text = String(decoding: packet[..<count], as: UTF8.self)
-            guard count <= Message.limit, let message = Message(text) else {
-                return send(.refused("not understood: \(Message.shortened(text))"), to: fd)
-            }
-            take(message, from: fd)
+        guard let packet = Sockets.take(from: fd, atMost: Message.limit + 1) else { return drop(fd) }
+        if packet.isEmpty { return }
+        let text = String(decoding: packet, as: UTF8.self)
+        guard packet.count <= Message.limit, let message = Message(text) else {
+            return send(.refused("not understood: \(Message.shortened(text))"), to: fd)
         }
+        take(message, from: fd)
     }
 
     private func take(_ message: Message, from fd: Int32) {

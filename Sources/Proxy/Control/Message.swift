@@ -179,3 +179,15 @@ extension ProxyRoute {
         return text
     }
 }
+
+extension Sockets {
+    /// - Returns: what is there, which may be nothing; nil when the connection is closed or broken.
+    static func take(from fd: Int32, atMost limit: Int = 512) -> [UInt8]? {
+        var bytes = [UInt8](repeating: 0, count: limit)
+        switch bytes.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
+        case .bytes(let count): return Array(bytes[..<count])
+        case .wouldBlock: return []
+        case .closed, nil: return nil
+        }
+    }
+}

@@ -60,10 +60,8 @@ public final class ProxiedClientFetch {
             return finish(nil)
         }
         loop.once(fd, .read, until: deadline) { [self] isReady in
-            var packet = [UInt8](repeating: 0, count: Message.limit)
-            let transfer = packet.withUnsafeMutableBytes { try? Sockets.read(fd, into: $0) }
-            guard isReady, case .bytes(let count) = transfer,
-                case .clients(let page) = Message(String(decoding: packet[..<count], as: UTF8.self))
+            guard isReady, let packet = Sockets.take(from: fd, atMost: Message.limit),
+                case .clients(let page) = Message(String(decoding: packet, as: UTF8.self))
             else { return finish(nil) }
             clients += page
             if page.isEmpty { finish(clients) } else { ask() }

@@ -153,13 +153,10 @@ public final class ProxyClient {
 
     private func receive() {
         guard let socket else { return }
-        var packet = [UInt8](repeating: 0, count: Message.limit)
-        let transfer = packet.withUnsafeMutableBytes { try? Sockets.read(socket, into: $0) }
-        switch transfer {
-        case .wouldBlock: return
-        case .closed, nil: lost("the proxy has closed the connection")
-        case .bytes(let count): take(Message(String(decoding: packet[..<count], as: UTF8.self)))
+        guard let packet = Sockets.take(from: socket, atMost: Message.limit) else {
+            return lost("the proxy has closed the connection")
         }
+        if !packet.isEmpty { take(Message(String(decoding: packet, as: UTF8.self))) }
     }
 
     private func take(_ message: Message?) {

@@ -107,8 +107,7 @@ public final class ProxyServer {
         let purpose = entrance.purpose
         for number in 1...(entrance == .port(.writes) ? options.threads : 1) {
             let worker = try Worker(
-                at: entrance, options: options, counters: counters, cancelHandler: cancelHandler,
-                directive: DirectiveBook().directive)
+                at: entrance, options: options, counters: counters, cancelHandler: cancelHandler)
             let name = entrance == .socket ? "socket" : "\(purpose) \(number)"
             let thread = try Thread.start(name: name, stackBytes: Limit.workerStackBytes) {
                 worker.loop.run()

@@ -19,7 +19,7 @@ final class Worker: @unchecked Sendable {
     /// All sessions share this buffer. A session writes or keeps what one read brought before the next read.
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Limit.chunkBytes, alignment: 4096)
 
-    private(set) var directive: ProxyDirective
+    private(set) var directive = DirectiveBook().directive
     /// A worker for `reads` keeps the directive for writes here.
     private var primary = DirectiveBook().directive
     /// The replication role of the newest route. No session is connected before there was a route.
@@ -54,8 +54,7 @@ final class Worker: @unchecked Sendable {
     private var replicationWarning = ThrottledWarning()
 
     init(
-        at entrance: Entrance, options: ProxyOptions, counters: Counters, cancelHandler: CancelHandler,
-        directive: ProxyDirective
+        at entrance: Entrance, options: ProxyOptions, counters: Counters, cancelHandler: CancelHandler
     ) throws(SystemError) {
         loop = try EventLoop()
         (self.entrance, purpose) = (entrance, entrance.purpose)
@@ -63,7 +62,6 @@ final class Worker: @unchecked Sendable {
         self.options = options
         self.counters = counters
         self.cancelHandler = cancelHandler
-        self.directive = directive
     }
 
     deinit { buffer.deallocate() }

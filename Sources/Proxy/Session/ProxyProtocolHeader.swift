@@ -20,18 +20,16 @@ enum ProxyProtocolHeader {
     static func bytes(client: SocketAddress?, listener: SocketAddress?) -> [UInt8] {
         switch (client, listener) {
         case (.ipv4(let client, let from), .ipv4(let listener, let to)):
-            header(proxied, overIPv4, client + listener + bigEndian(from) + bigEndian(to))
+            header(proxied, overIPv4, client + listener + [from, to].flatMap(\.bigEndianBytes))
         case (.ipv6(let client, let from, _), .ipv6(let listener, let to, _)):
-            header(proxied, overIPv6, client + listener + bigEndian(from) + bigEndian(to))
+            header(proxied, overIPv6, client + listener + [from, to].flatMap(\.bigEndianBytes))
         default: header(local, 0, [])
         }
     }
 
     private static func header(_ command: UInt8, _ family: UInt8, _ addresses: [UInt8]) -> [UInt8] {
-        signature + [command, family] + bigEndian(UInt16(addresses.count)) + addresses
+        signature + [command, family] + UInt16(addresses.count).bigEndianBytes + addresses
     }
-
-    private static func bigEndian(_ value: UInt16) -> [UInt8] { [UInt8(value >> 8), UInt8(value & 0xFF)] }
 }
 
 extension Session {

@@ -136,7 +136,7 @@ struct CancelRequest: Equatable {
     static func packet(_ bytes: [UInt8], passedOn: Bool) -> [UInt8] {
         let code = passedOn ? passedOnCode : code
         var packet = bytes
-        for index in 0..<4 { packet[4 + index] = UInt8(truncatingIfNeeded: code >> (24 - 8 * index)) }
+        packet.replaceSubrange(4..<8, with: code.bigEndianBytes)
         return packet
     }
 }
@@ -186,7 +186,10 @@ struct Refusal: Equatable {
         var body: [UInt8] = []
         for (code, text) in fields { body += Array("\(code)\(text)".utf8) + [0] }
         body.append(0)
-        let length = UInt32(body.count + 4)
-        return [UInt8(ascii: "E")] + (0..<4).map { UInt8(truncatingIfNeeded: length >> (24 - 8 * $0)) } + body
+        return [UInt8(ascii: "E")] + UInt32(body.count + 4).bigEndianBytes + body
     }
+}
+
+extension FixedWidthInteger {
+    var bigEndianBytes: [UInt8] { withUnsafeBytes(of: bigEndian) { Array($0) } }
 }
