@@ -1,11 +1,8 @@
 import COpenSSL
+import Platform
 
 /// What is done with bytes on their way to and from OpenSSL.
 extension [UInt8] {
-    var hexadecimal: String {
-        let digits = Array("0123456789abcdef".utf8)
-        return String(decoding: flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-    }
 
     /// HKDF: each purpose gets bytes of its own, from which neither these nor another purpose's follow.
     func derived(for purpose: String, count: Int = Int(PEER_TLS_KEY_BYTES)) -> [UInt8] {

@@ -52,18 +52,6 @@ public struct PeerIdentity: Hashable, Sendable {
     public var version: UInt8
     /// Of the certificate by which it has proven its name; nil when it showed the secret.
     public var keyFingerprint: String?
-
-    public init(
-        name: String, instance: String, nonce: UInt64, agentVersion: String, advertised: Endpoint?,
-        version: UInt8
-    ) {
-        self.name = name
-        self.instance = instance
-        self.nonce = nonce
-        self.agentVersion = agentVersion
-        self.advertised = advertised
-        self.version = version
-    }
 }
 
 /// A host, by name or address, and a port.

@@ -71,7 +71,7 @@ final class Link {
     private let local: LocalIdentity
     private let limits: PeerLimits
     private var decoder = FrameDecoder(limit: Hello.maxBytes)
-    private var queue: SendQueue
+    private(set) var queue: SendQueue
     private var staged: [UInt8] = []
     private var stagedStart = 0
     private var isWriteBlocked = false
@@ -104,8 +104,6 @@ final class Link {
     var peer: PeerIdentity? { if case .open(let peer) = phase { peer } else { nil } }
     /// The secret by which both ends have proven themselves; nil before that, and with certificates.
     var secret: ClusterSecret? { isTalking ? channel.secret : nil }
-    var queuedFrames: Int { queue.count }
-    var droppedFrames: UInt64 { queue.dropped }
 
     /// Queues one message and sends what the socket takes.
     func send(_ payload: [UInt8], _ key: CoalescingKey?) -> SendOutcome {
@@ -275,17 +273,12 @@ final class Link {
     private func refuse(_ reason: RefusalReason) { end(.refused(reason), farewell: reason) }
 
     private func fail(_ failure: TLSChannel.Failure) {
-        switch failure.kind {
+        switch failure {
         case .socket(let code): end(.lost(SystemError(call: "link", code: code).reason))
-        case .otherSecret: end(.refused(.otherSecret))
         case .retiredSecret: end(.refused(owner.refusalOfRetiredSecret))
-        case .retiredOurs: end(.refused(.ownSecretRetired))
-        case .noSecret: end(.refused(.noSecret))
-        case .noCertificate: end(.refused(.noCertificate))
-        case .otherCertificate: end(.refused(.otherCertificate(failure.reason)))
         // Who dials has heard the listener's proof before the listener judges the dialler's.
-        case .refusedUs where peer == nil: end(.refused(.proofRefused(failure.reason)))
-        case .refusedUs, .notTLS: end(.refused(.malformed("\(failure.reason) (TLS)")))
+        case .refusedUs(let why): end(.refused(peer == nil ? .proofRefused(why) : .malformed("\(why) (TLS)")))
+        case .refused(let reason): end(.refused(reason))
         }
     }
 

@@ -17,20 +17,11 @@ enum LinkSocket {
     static let unsentBytes: Int32 = 32 * 1024
 
     static func prepare(_ socket: Int32, _ limits: PeerLimits) throws(SystemError) {
-        try set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
-        try set(socket, Int32(IPPROTO_TCP), keepIdle, idleSeconds)
-        try set(socket, Int32(IPPROTO_TCP), keepInterval, 1)
+        try Sockets.set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
+        try Sockets.set(socket, Int32(IPPROTO_TCP), keepIdle, idleSeconds)
+        try Sockets.set(socket, Int32(IPPROTO_TCP), keepInterval, 1)
         let unacknowledged = limits.unacknowledged.nanoseconds / 1_000_000
-        try set(socket, Int32(IPPROTO_TCP), userTimeout, Int32(clamping: unacknowledged))
-        try set(socket, Int32(IPPROTO_TCP), notSentLowWater, unsentBytes)
-    }
-
-    private static func set(
-        _ socket: Int32, _ level: Int32, _ option: Int32, _ value: Int32
-    ) throws(SystemError) {
-        var value = value
-        try system("setsockopt", "option \(option) of a peer's socket") {
-            setsockopt(socket, level, option, &value, socklen_t(MemoryLayout<Int32>.size))
-        }
+        try Sockets.set(socket, Int32(IPPROTO_TCP), userTimeout, Int32(clamping: unacknowledged))
+        try Sockets.set(socket, Int32(IPPROTO_TCP), notSentLowWater, unsentBytes)
     }
 }

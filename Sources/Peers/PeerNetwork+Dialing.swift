@@ -77,7 +77,7 @@ extension PeerNetwork {
             }
             group.failure = answer.failure
             self.found(answer.addresses, for: group)
-            group.timer = self.after(self.limits.lookup) { [weak self, weak group] in
+            group.timer = self.loop.after(self.limits.lookup) { [weak self, weak group] in
                 if let self, let group { self.lookUp(group) }
             }
         }
@@ -149,7 +149,7 @@ extension PeerNetwork {
     func retry(_ dialer: Dialer, after wait: Duration) {
         guard !isClosed, dialers[dialer.endpoint] === dialer else { return }
         cancelTimer(of: dialer)
-        dialer.timer = after(wait) { [weak self, weak dialer] in
+        dialer.timer = loop.after(wait) { [weak self, weak dialer] in
             guard let self, let dialer else { return }
             dialer.timer = nil
             self.dial(dialer)

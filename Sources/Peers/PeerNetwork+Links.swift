@@ -49,7 +49,7 @@ extension PeerNetwork {
 
     private func setDeadline(of link: Link, _ limit: Duration, _ handler: @escaping (Link) -> Void) {
         clearDeadline(of: link)
-        deadlines[ObjectIdentifier(link)] = after(limit) { [weak link] in
+        deadlines[ObjectIdentifier(link)] = loop.after(limit) { [weak link] in
             if let link, link.peer == nil { handler(link) }
         }
     }
@@ -106,7 +106,6 @@ extension PeerNetwork: LinkOwner {
 
     func ended(_ link: Link, wasOpenTo peer: PeerIdentity?, _ end: LinkEnd) {
         clearDeadline(of: link)
-        droppedByEnded += link.droppedFrames
         if isEndPartOfRotation(link, end) { return }
         if case .refused(let reason) = end { tellRefusal(reason, at: link.remote) }
         switch link.direction {

@@ -15,21 +15,24 @@ extension PeerNetwork {
     /// How long a listener rests when the process is out of descriptors or memory, or the port is flooded.
     private static let acceptPause: Duration = .milliseconds(100)
 
-    func startListening() throws(PeerListenError) {
-        do {
-            for address in try listenAddresses() {
+    /// Begins to listen.
+    ///
+    /// - Throws: `PeerListenError`, which names the address and the port.
+    public func start() throws(PeerListenError) {
+        let addresses = SocketAddress.listening(on: listenOn.host, port: listenOn.port)
+        guard !addresses.isEmpty else {
+            let reason = "listen_address must be * or a numeric address"
+            throw PeerListenError(endpoint: listenOn, reason: reason, isInUse: false)
+        }
+        do throws(SystemError) {
+            for address in addresses {
                 let listener = try Sockets.listen(on: address)
                 listeners.append(listener)
-                try watchListener(listener)
+                try loop.watch(listener, .read) { [weak self] _ in self?.acceptAll(listener) }
             }
-        } catch let error as PeerListenError {
-            stopListening()
-            throw error
         } catch {
             stopListening()
-            let code = (error as? SystemError)?.code
-            let reason = (error as? SystemError)?.reason ?? "\(error)"
-            throw PeerListenError(endpoint: listenOn, reason: reason, isInUse: code == EADDRINUSE)
+            throw PeerListenError(endpoint: listenOn, reason: error.reason, isInUse: error.code == EADDRINUSE)
         }
     }
 
@@ -39,19 +42,6 @@ extension PeerNetwork {
             Glibc.close(listener)
         }
         listeners = []
-    }
-
-    private func listenAddresses() throws(PeerListenError) -> [SocketAddress] {
-        let addresses = SocketAddress.listening(on: listenOn.host, port: listenOn.port)
-        guard !addresses.isEmpty else {
-            let reason = "listen_address must be * or a numeric address"
-            throw PeerListenError(endpoint: listenOn, reason: reason, isInUse: false)
-        }
-        return addresses
-    }
-
-    private func watchListener(_ listener: Int32) throws(SystemError) {
-        try loop.watch(listener, .read) { [weak self] _ in self?.acceptAll(listener) }
     }
 
     private func acceptAll(_ listener: Int32) {
@@ -73,7 +63,7 @@ extension PeerNetwork {
     /// watched it would spin.
     private func rest(_ listener: Int32) {
         loop.change(listener, [])
-        _ = after(PeerNetwork.acceptPause) { [weak self] in
+        loop.after(PeerNetwork.acceptPause) { [weak self] in
             guard let self, self.listeners.contains(listener) else { return }
             self.loop.change(listener, .read)
         }

@@ -23,7 +23,7 @@ extension PeerNetwork {
     private func expire(_ link: Link) {
         let key = ObjectIdentifier(link)
         guard expiries[key] == nil else { return }
-        expiries[key] = after(limits.replacement) { [weak self, weak link] in
+        expiries[key] = loop.after(limits.replacement) { [weak self, weak link] in
             self?.expiries[key] = nil
             link?.end(.dropped)
         }
@@ -47,7 +47,7 @@ extension PeerNetwork {
     }
 
     private func replaceLater(_ dialer: Dialer) {
-        dialer.successorTimer = after(limits.longestRetry) { [weak self, weak dialer] in
+        dialer.successorTimer = loop.after(limits.longestRetry) { [weak self, weak dialer] in
             guard let self, let dialer else { return }
             dialer.successorTimer = nil
             self.replaceIfOutdated(dialer)

@@ -59,7 +59,6 @@ public final class PeerNetwork {
     var dialers: [Endpoint: Dialer] = [:]
     var groups: [Endpoint: Group] = [:]
     var refusals: RefusalLog
-    var droppedByEnded: UInt64 = 0
     /// Counts the calls of `setPeers`.
     private var generation: UInt64 = 0
     /// Time limits of links that are not open yet.
@@ -126,17 +125,9 @@ public final class PeerNetwork {
     }
 
     /// All links but those of strangers.
-    private var links: [Link] {
+    var links: [Link] {
         dialers.values.flatMap { [$0.successor, $0.link].compactMap { $0 } } + guests.values + replaced
     }
-
-    /// Begins to listen.
-    ///
-    /// - Throws: `PeerListenError`, which names the address and the port.
-    public func start() throws(PeerListenError) { try startListening() }
-
-    /// The port that is listened on, of the first listener.
-    public var listeningPort: UInt16? { listeners.first.flatMap { Sockets.localAddress($0)?.port } }
 
     /// Says which peers to keep links to, all of them at once; others are dropped. Calling it again with
     /// the same peers does nothing.
@@ -188,15 +179,6 @@ public final class PeerNetwork {
         guests.values.compactMap(\.peer).sorted { $0.name < $1.name }
     }
 
-    /// What the links have come to, for metrics.
-    public var counts: PeerCounts {
-        let links = links
-        return PeerCounts(
-            outgoing: dialers.values.count { $0.link?.peer != nil }, incoming: guests.count,
-            strangers: strangers.count, queuedFrames: links.reduce(0) { $0 + $1.queuedFrames },
-            droppedFrames: droppedByEnded + links.reduce(0) { $0 + $1.droppedFrames })
-    }
-
     /// Ends all links without telling the delegate, and stops to listen. The network cannot be started again.
     public func close() {
         guard !isClosed else { return }
@@ -221,21 +203,6 @@ public final class PeerNetwork {
             return (links.first { $0.expected == name } ?? links.first)?.link
         }
     }
-
-    func after(_ wait: Duration, _ handler: @escaping () -> Void) -> TimerID {
-        loop.at(BootClock.now() + wait.nanoseconds, handler)
-    }
-}
-
-/// A snapshot of the links, for metrics and status.
-public struct PeerCounts: Equatable, Sendable {
-    public var outgoing: Int
-    public var incoming: Int
-    /// Incoming links that have not said who they are.
-    public var strangers: Int
-    public var queuedFrames: Int
-    /// Frames that were lost because a queue was full.
-    public var droppedFrames: UInt64
 }
 
 /// The peer port cannot be listened on; an operator can mend it.

@@ -68,13 +68,13 @@ public struct ClusterSecret: Equatable, Sendable {
     public static func create(_ path: String) throws(SecretError) -> ClusterSecret {
         let secret = random()
         let content = secret.fileContent
-        do {
+        do throws(SystemError) {
             let directory = Files.directory(of: path)
             if !Files.exists(directory) { try Files.makeDirectory(directory, mode: 0o755) }
             let flags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC
             let file = try system("open", path) { open(path, flags, mode_t(0o600)) }
             defer { close(file) }
-            do {
+            do throws(SystemError) {
                 // The umask may have taken bits away from the mode.
                 try system("fchmod", path) { fchmod(file, mode_t(0o600)) }
                 let written = try system("write", path) { write(file, content, content.count) }
@@ -87,10 +87,8 @@ public struct ClusterSecret: Equatable, Sendable {
                 unlink(path)
                 throw error
             }
-        } catch let error as SystemError {
-            throw SecretError(path: path, problem: .ofWriting(error))
         } catch {
-            throw SecretError(path: path, problem: .unwritable("\(error)"))
+            throw SecretError(path: path, problem: .ofWriting(error))
         }
         return secret
     }
@@ -146,13 +144,8 @@ public struct ClusterSecret: Equatable, Sendable {
         throw SecretError(path: path, problem: isHexadecimal ? .length(digits.utf8.count) : .notHexadecimal)
     }
 
-    private static func hexValue(_ character: UInt8) -> UInt8? {
-        switch character {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): character - UInt8(ascii: "0")
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): character - UInt8(ascii: "a") + 10
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): character - UInt8(ascii: "A") + 10
-        default: nil
-        }
+    private static func hexValue(_ byte: UInt8) -> UInt8? {
+        Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) }
     }
 }
 

@@ -18,31 +18,14 @@ final class TLSChannel {
         case stopped(Step)
     }
 
-    struct Failure: Error, Equatable, CustomStringConvertible {
-        enum Kind: Equatable {
-            /// The socket failed; the number is an errno.
-            case socket(Int32)
-            case notTLS
-            /// Sound TLS, but the other side offers no shared secret at all.
-            case noSecret
-            case otherSecret
-            /// The other side offers a secret that a rotation has replaced.
-            case retiredSecret
-            /// The other side says that of ours.
-            case retiredOurs
-            /// Neither our secret nor a certificate.
-            case noCertificate
-            /// One that is not good enough; the reason says why.
-            case otherCertificate
-            /// The other side does not accept our proof.
-            case refusedUs
-        }
-
-        var kind: Kind
-        /// OpenSSL's own words, for the log.
-        var reason: String
-
-        var description: String { reason }
+    enum Failure: Equatable {
+        /// The socket failed; the number is an errno.
+        case socket(Int32)
+        /// The other side offers a secret that a rotation has replaced.
+        case retiredSecret
+        /// The other side does not accept our proof; OpenSSL's words for it.
+        case refusedUs(String)
+        case refused(RefusalReason)
     }
 
     private let context: TLSContext
@@ -93,30 +76,26 @@ final class TLSChannel {
 
     private func step(_ result: Int32) -> Step {
         switch result {
-        case PEER_TLS_DONE.rawSigned: .done
-        case PEER_TLS_WANT_READ.rawSigned: .wantsRead
-        case PEER_TLS_WANT_WRITE.rawSigned: .wantsWrite
-        case PEER_TLS_CLOSED.rawSigned: .closed
-        case PEER_TLS_LOST.rawSigned:
-            .failed(Failure(kind: .socket(peer_tls_errno(pointer)), reason: "the socket failed"))
-        default: .failed(Failure(kind: failureKind, reason: String(cString: peer_tls_reason(pointer))))
+        case PEER_TLS_DONE.rawValue: .done
+        case PEER_TLS_WANT_READ.rawValue: .wantsRead
+        case PEER_TLS_WANT_WRITE.rawValue: .wantsWrite
+        case PEER_TLS_CLOSED.rawValue: .closed
+        case PEER_TLS_LOST.rawValue: .failed(.socket(peer_tls_errno(pointer)))
+        default: .failed(failure)
         }
     }
 
-    private var failureKind: Failure.Kind {
-        switch UInt32(bitPattern: peer_tls_failure(pointer)) {
-        case PEER_TLS_NO_SECRET.rawValue: .noSecret
-        case PEER_TLS_OTHER_SECRET.rawValue: .otherSecret
+    private var failure: Failure {
+        let reason = String(cString: peer_tls_reason(pointer))
+        return switch UInt32(bitPattern: peer_tls_failure(pointer)) {
+        case PEER_TLS_NO_SECRET.rawValue: .refused(.noSecret)
+        case PEER_TLS_OTHER_SECRET.rawValue: .refused(.otherSecret)
         case PEER_TLS_RETIRED_SECRET.rawValue: .retiredSecret
-        case PEER_TLS_RETIRED_OURS.rawValue: .retiredOurs
-        case PEER_TLS_REFUSED_US.rawValue: .refusedUs
-        case PEER_TLS_NO_CERTIFICATE.rawValue: .noCertificate
-        case PEER_TLS_OTHER_CERTIFICATE.rawValue: .otherCertificate
-        default: .notTLS
+        case PEER_TLS_RETIRED_OURS.rawValue: .refused(.ownSecretRetired)
+        case PEER_TLS_REFUSED_US.rawValue: .refusedUs(reason)
+        case PEER_TLS_NO_CERTIFICATE.rawValue: .refused(.noCertificate)
+        case PEER_TLS_OTHER_CERTIFICATE.rawValue: .refused(.otherCertificate(reason))
+        default: .refused(.malformed("\(reason) (TLS)"))
         }
     }
-}
-
-extension peer_tls_result {
-    fileprivate var rawSigned: Int32 { rawValue }
 }
