@@ -15,10 +15,8 @@ enum ConfigurationFile {
     /// next.
     static func parse(_ bytes: [UInt8]) -> [Result<Line, Problem>] {
         var found: [Result<Line, Problem>] = []
-        // Editors that mark a file as UTF-8 do so with these three bytes.
-        let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
-        let content = bytes.starts(with: mark) ? bytes.dropFirst(mark.count) : bytes[...]
-        let all = content.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        let all = bytes.withoutByteOrderMark.split(
+            separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         for (index, raw) in all.enumerated() {
             do {
                 let line = try text(of: raw, number: index + 1).trimmed

@@ -1,3 +1,5 @@
+internal import Config
+
 /// The passwords that `password rotate` takes. They must survive libpq's service and password files.
 public enum PasswordText {
     /// A line of libpq's service file may have 1023 bytes.
@@ -10,8 +12,7 @@ public enum PasswordText {
 
     /// The password in a file as editors save it: a byte order mark and line ends at its end are dropped.
     public static func read(_ content: [UInt8]) throws(Problem) -> String {
-        var bytes = content[...]
-        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes = bytes.dropFirst(3) }
+        var bytes = content.withoutByteOrderMark
         while bytes.last == UInt8(ascii: "\n") || bytes.last == UInt8(ascii: "\r") { bytes.removeLast() }
         guard let text = String(validating: bytes, as: UTF8.self) else {
             throw Problem(description: "is not UTF-8: save the file as UTF-8")

@@ -24,9 +24,8 @@ extension ConfigurationFiles {
     }
 
     private static func decoded(_ bytes: [UInt8]) -> String {
-        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return String(decoding: bytes[3...], as: UTF8.self) }
         guard bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) else {
-            return String(decoding: bytes, as: UTF8.self)
+            return String(decoding: bytes.withoutByteOrderMark, as: UTF8.self)
         }
         let high = bytes[0] == 0xFE ? 0 : 1
         let units = stride(from: 2, to: bytes.count - 1, by: 2).map {

@@ -153,7 +153,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
         {
             throw AccessError("the file is UTF-16, UTF-32 or no text: save it as UTF-8")
         }
-        let body = bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0)
+        let body = bytes.withoutByteOrderMark
         var lines: [String] = []
         for var line in body.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
             while line.last == UInt8(ascii: "\r") { line.removeLast() }

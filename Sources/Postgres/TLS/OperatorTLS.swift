@@ -148,8 +148,6 @@ package struct OperatorTLS {
 
     /// A PEM file in the form in which it can follow another.
     package static func text(of path: String) throws(SystemError) -> String {
-        let bytes = try Files.readAll(path, limit: 1 << 20)
-        let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
-        return String(decoding: bytes.dropFirst(bytes.starts(with: mark) ? 3 : 0), as: UTF8.self) + "\n"
+        String(decoding: try Files.readAll(path, limit: 1 << 20).withoutByteOrderMark, as: UTF8.self) + "\n"
     }
 }

@@ -104,12 +104,13 @@ struct RepositoryArguments {
     /// The lines that are not empty, of a file as editors save it.
     private func lines(of flag: String) throws(Problem) -> [String]? {
         guard let path = invocation[flag] else { return nil }
-        var bytes: [UInt8]
+        let bytes: [UInt8]
         do { bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes) } catch {
             throw bad(flag, "\(error)")
         }
-        if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes.removeFirst(3) }
-        guard let text = String(validating: bytes, as: UTF8.self) else { throw bad(flag, "save it as UTF-8") }
+        guard let text = String(validating: bytes.withoutByteOrderMark, as: UTF8.self) else {
+            throw bad(flag, "save it as UTF-8")
+        }
         return text.split(whereSeparator: \.isNewline).map(String.init)
     }
 

@@ -89,10 +89,13 @@ struct AccountCommand: Subcommand {
     /// The first line of the file that is named; nil when none is.
     private func chosenPassword() throws(PostgresError) -> String? {
         guard let file = invocation["password-file"] else { return nil }
-        let text: String
-        do { text = try file == "-" ? readLine() ?? "" : Files.readText(file) } catch {
+        let bytes: [UInt8]
+        do {
+            bytes = try file == "-" ? Array((readLine() ?? "").utf8) : Files.readAll(file, limit: 1 << 20)
+        } catch {
             throw PostgresError(.refused, "--password-file", "\(error)")
         }
+        let text = String(decoding: bytes.withoutByteOrderMark, as: UTF8.self)
         guard let line = text.split(whereSeparator: \.isNewline).first else {
             throw PostgresError(.refused, "--password-file \(file)", "its first line must be the password")
         }

@@ -77,6 +77,20 @@ extension RealPostgres {
             try operating.run("drop database closed", within: .seconds(60))
         }
 
+        @Test("A password file with a byte order mark and CRLF gives the password alone")
+        func passwordFile() throws {
+            try Arena.trial { cluster, _ in
+                let home = try cluster.primary()
+                let file = home.directory + "/chosen-password"
+                try Data("\u{FEFF}correct horse\r\n".utf8).write(to: URL(filePath: file))
+                try home.order("user", "create", "berta", "--password-file", file)
+                var endpoint = home.entrance
+                (endpoint.user, endpoint.password) = ("berta", "correct horse")
+                #expect(try Session(endpoint, within: .seconds(10)).value("select user") == "berta")
+                try home.order("user", "drop", "berta")
+            }
+        }
+
         @Test("Users and databases come and go under any name; what is needed, owned or in use stays")
         func named() throws {
             struct Created: Decodable { let password: String }
