@@ -3,7 +3,6 @@ import Platform
 
 /// What is done with bytes on their way to and from OpenSSL.
 extension [UInt8] {
-
     /// HKDF: each purpose gets bytes of its own, from which neither these nor another purpose's follow.
     func derived(for purpose: String, count: Int = Int(PEER_TLS_KEY_BYTES)) -> [UInt8] {
         var derived = [UInt8](repeating: 0, count: count)

@@ -21,7 +21,7 @@ struct Frame: Equatable, Sendable {
     var encoded: [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(Frame.headerBytes + payload.count)
-        bytes.append(bigEndian: UInt32(payload.count + 2))
+        bytes += UInt32(payload.count + 2).bigEndianBytes
         bytes.append(version)
         bytes.append(kind.rawValue)
         bytes.append(contentsOf: payload)
@@ -70,7 +70,7 @@ struct FrameDecoder {
     /// used again.
     mutating func next() throws(FrameError) -> Frame? {
         guard bufferedBytes >= 4 else { return nil }
-        let length = Int(buffer.bigEndianUInt32(at: start))
+        let length = Int(bigEndianBytes: buffer[start..<start + 4])
         guard length >= 2, length <= limit else { throw .length(length, atMost: limit) }
         guard bufferedBytes >= 4 + length else { return nil }
         guard let kind = FrameKind(rawValue: buffer[start + 5]) else { throw .kind(buffer[start + 5]) }
@@ -83,16 +83,5 @@ struct FrameDecoder {
             start = 0
         }
         return frame
-    }
-}
-
-extension [UInt8] {
-    mutating func append<Number: FixedWidthInteger>(bigEndian number: Number) {
-        Swift.withUnsafeBytes(of: number.bigEndian) { append(contentsOf: $0) }
-    }
-
-    /// The four bytes from `index` on as one number; the caller has checked that they are there.
-    func bigEndianUInt32(at index: Int) -> UInt32 {
-        self[index..<(index + 4)].reduce(0) { $0 << 8 | UInt32($1) }
     }
 }

@@ -32,18 +32,18 @@ struct Hello: Equatable, Sendable {
         var bytes: [UInt8] = []
         func add(_ tag: Tag, _ value: [UInt8]) {
             bytes.append(tag.rawValue)
-            bytes.append(bigEndian: UInt16(value.count))
+            bytes += UInt16(value.count).bigEndianBytes
             bytes.append(contentsOf: value)
         }
         add(.clusterName, Hello.bounded(clusterName))
         add(.nodeName, Hello.bounded(nodeName))
         add(.instance, Hello.bounded(instance))
-        add(.nonce, withUnsafeBytes(of: nonce.bigEndian) { Array($0) })
+        add(.nonce, nonce.bigEndianBytes)
         add(.agentVersion, Hello.bounded(agentVersion))
         add(.versions, [versions.lowerBound, versions.upperBound])
         if let advertised {
             add(.host, Hello.bounded(advertised.host))
-            add(.port, withUnsafeBytes(of: advertised.port.bigEndian) { Array($0) })
+            add(.port, advertised.port.bigEndianBytes)
         }
         return bytes
     }
@@ -66,7 +66,7 @@ struct Hello: Equatable, Sendable {
         ) throws(HelloError) -> Number {
             guard let bytes = fields[tag.rawValue] else { throw .missing(name) }
             guard bytes.count == MemoryLayout<Number>.size else { throw .unreadable(name) }
-            return bytes.reduce(0) { $0 << 8 | Number($1) }
+            return Number(bigEndianBytes: bytes)
         }
         clusterName = try text(.clusterName, "cluster name")
         nodeName = try text(.nodeName, "node name")

@@ -84,7 +84,7 @@ public enum SecureRandom {
 
     /// A seed for a generator of one's own.
     public static func seed() -> UInt64 {
-        bytes(8).reduce(0) { $0 << 8 | UInt64($1) }
+        UInt64(bigEndianBytes: bytes(8))
     }
 
     /// At least 150 random bits as letters and digits that survive shells, URLs and connection strings.

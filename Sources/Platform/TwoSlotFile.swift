@@ -118,8 +118,9 @@ public struct TwoSlotFile: Sendable {
     }
 
     static func encode(_ payload: [UInt8], _ sequence: UInt64) -> [UInt8] {
-        var bytes = magic + little(format) + little(sequence) + little(UInt64(payload.count))
-        bytes += little(CRC32C.checksum([bytes, payload].joined()))
+        var bytes = magic + format.littleEndianBytes
+        bytes += [sequence, UInt64(payload.count)].flatMap(\.littleEndianBytes)
+        bytes += CRC32C.checksum([bytes, payload].joined()).littleEndianBytes
         return bytes + payload
     }
 
@@ -140,24 +141,17 @@ public struct TwoSlotFile: Sendable {
         guard bytes.starts(with: magic) else { return .bad("\(path): does not begin as a state file") }
         let header = bytes[..<(headerBytes - 4)]
         let payload = bytes[headerBytes...]
-        guard number(bytes[8..<12]) == UInt64(format) else {
-            return .bad("\(path): format \(number(bytes[8..<12])), this program reads format \(format)")
+        func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }
+        guard number(8..<12) == UInt64(format) else {
+            return .bad("\(path): format \(number(8..<12)), this program reads format \(format)")
         }
-        guard number(bytes[20..<28]) == UInt64(payload.count) else {
+        guard number(20..<28) == UInt64(payload.count) else {
             return .bad(
-                "\(path): \(payload.count) bytes where the header says \(number(bytes[20..<28])), torn")
+                "\(path): \(payload.count) bytes where the header says \(number(20..<28)), torn")
         }
-        guard number(bytes[28..<32]) == UInt64(CRC32C.checksum([header, payload].joined())) else {
+        guard number(28..<32) == UInt64(CRC32C.checksum([header, payload].joined())) else {
             return .bad("\(path): checksum does not match, torn or damaged")
         }
-        return .good(payload: Array(payload), sequence: number(bytes[12..<20]))
-    }
-
-    private static func little(_ value: some FixedWidthInteger) -> [UInt8] {
-        withUnsafeBytes(of: value.littleEndian) { Array($0) }
-    }
-
-    private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 {
-        bytes.reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        return .good(payload: Array(payload), sequence: number(12..<20))
     }
 }

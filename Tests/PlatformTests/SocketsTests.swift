@@ -53,7 +53,7 @@ struct SocketsTests {
         for fd in [client, accepted] {
             #expect(getsockopt(fd, Int32(IPPROTO_TCP), TCP_NODELAY, &option, &length) == 0)
             #expect(option == 1)
-            try Sockets.setTimeouts(fd, seconds: 6)
+            try Sockets.setKeepalive(fd, seconds: 6)
         }
         var buffer = [UInt8](repeating: 0, count: 16)
         #expect(try buffer.withUnsafeMutableBytes { try Sockets.read(accepted, into: $0) } == .wouldBlock)

@@ -146,7 +146,7 @@ struct MadeUpArchive {
         catalog = try archive.catalog()
         let choice = try #require(catalog.latestChoice)
         #expect(catalog.gaps.isEmpty && choice.backup.label == "2" && choice.span.to.lsn == archive.lsn(8))
-        #expect(choice.span.targetTimeline(from: choice.backup) == "3")
+        #expect(choice.span.timeline == 3 && choice.backup.timeline != 3)
     }
 
     @Test("WAL before a fork is missing only when the new primary has passed it")
@@ -174,7 +174,7 @@ struct MadeUpArchive {
         #expect(try archive.catalog().openGap?.firstFile == "00000002.history")
         archive.backUp(in: 5, on: 2)
         let choice = try #require(try archive.catalog().latestChoice)
-        #expect(choice.span.targetTimeline(from: choice.backup) == "current")
+        #expect(choice.span.timeline == 2 && choice.backup.timeline == 2)
         #expect(try archive.catalog().failure == nil)
         archive.fork(to: 3, in: 7)
         #expect(try archive.catalog().spans.map(\.timeline) == [3])

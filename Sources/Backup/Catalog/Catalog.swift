@@ -64,12 +64,6 @@ public struct BackupCatalog: Hashable, Sendable {
         public var timeline: Timeline
         /// Postgres' major version; nil from an agent of release 0.3.
         public var major: Int?
-
-        /// The value for `recovery_target_timeline`. A number would need the timeline's history file, which
-        /// the archive lacks when the timeline is older than the repository.
-        public func targetTimeline(from backup: Backup) -> String {
-            backup.timeline == timeline ? "current" : "\(timeline)"
-        }
     }
 
     /// Files that the archive lacks, so that no restore gets from `from` to `to`.

@@ -29,11 +29,12 @@ struct RestoreTablespaces {
     /// and ends with its checksum; and, as the record's last bytes, the OID and the path.
     func redirect(createdAt start: LSN) throws {
         try Files.makeDirectory(changed)
-        let length = Self.number(try read(4, at: start))
+        let length = UInt32(littleEndianBytes: try read(4, at: start))
         let unknown = BackupError("the WAL record at \(start), which creates a tablespace, can't be read")
         guard (31...2048).contains(length) else { throw unknown }
         var record = try read(Int(length), at: start)
-        guard Self.checksum(record) == Self.number(record[20..<24]), let data = Self.mainData(of: record)
+        guard Self.checksum(record) == UInt32(littleEndianBytes: record[20..<24]),
+            let data = Self.mainData(of: record)
         else { throw unknown }
         let location = String(decoding: record[(data + 4)...].prefix { $0 != 0 }, as: UTF8.self)
         record[data + 4] = 0
@@ -46,7 +47,7 @@ struct RestoreTablespaces {
         }
         try Self.unlock(in: restore.instance.dataDirectory)
         // The backup has a link already if the tablespace was created while it ran.
-        let directory = "\(links)/\(Self.number(record[data..<data + 4]))"
+        let directory = "\(links)/\(UInt32(littleEndianBytes: record[data..<data + 4]))"
         if !Files.exists(directory) { try make(directory, for: location) }
         try lock()
     }
@@ -87,10 +88,6 @@ struct RestoreTablespaces {
 
     private static func checksum(_ record: [UInt8]) -> UInt32 {
         CRC32C.checksum(record[24...] + record[..<20])
-    }
-
-    private static func number(_ bytes: some BidirectionalCollection<UInt8>) -> UInt32 {
-        bytes.reversed().reduce(0) { $0 << 8 | UInt32($1) }
     }
 
     private func read(_ count: Int, at start: LSN) throws -> [UInt8] {

@@ -52,7 +52,7 @@ enum ControlFrame {
     /// Takes the first whole frame off `buffer`.
     static func take(from buffer: inout [UInt8], limit: Int) -> Taken {
         guard buffer.count >= 4 else { return .incomplete }
-        let length = buffer[..<4].reduce(0) { $0 << 8 | Int($1) }
+        let length = Int(bigEndianBytes: buffer[..<4])
         if length > limit { return .tooLong(length) }
         guard buffer.count >= 4 + length else { return .incomplete }
         let frame = Array(buffer[4..<4 + length])

@@ -43,6 +43,6 @@ package enum StoredSuperusers {
     }
 
     private static func number(_ bytes: [UInt8], _ offset: Int) -> Int {
-        bytes[offset..<offset + 4].reversed().reduce(0) { $0 << 8 | Int($1) }
+        Int(littleEndianBytes: bytes[offset..<offset + 4])
     }
 }

@@ -108,7 +108,7 @@ package struct ControlData: Hashable, Sendable {
         let name = WALNames.segment(position, timeline: checkpointTimeline, segmentBytes: segmentBytes)
         let path = "\(directory)/pg_wal/\(name)"
         let bytes = try Files.read(path, at: position.bytes % segmentBytes, count: 4)
-        let length = bytes.reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        let length = UInt64(littleEndianBytes: bytes)
         // 24 bytes of header; a checkpoint's record is far below one page.
         guard bytes.count == 4, (24...8192).contains(length) else {
             throw PostgresError.refused(

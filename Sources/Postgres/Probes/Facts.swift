@@ -5,7 +5,6 @@ internal import Supervision
 ///
 /// One statement and not one for each role: each is a round trip, and the poller makes it every second.
 struct Facts {
-
     var isRecovering: Bool
     var systemIdentifier: UInt64?
     var version: String?

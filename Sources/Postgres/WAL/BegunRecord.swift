@@ -63,6 +63,6 @@ struct BegunRecord {
         guard let read = try? Files.read(path, at: offset, count: bytes), read.count == bytes else {
             return nil
         }
-        return read.reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        return UInt64(littleEndianBytes: read)
     }
 }

@@ -82,6 +82,6 @@ extension WALDirectory {
         guard let address = try? Files.read("\(path)/\(name)", at: page.bytes % segmentBytes + 8, count: 8),
             address.count == 8
         else { return false }
-        return address.reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) } == page.bytes
+        return UInt64(littleEndianBytes: address) == page.bytes
     }
 }

@@ -77,10 +77,8 @@ struct WALFetcher {
         guard UInt64(bytes.count) == segmentBytes,
             let segment = WALNames.segment(name, segmentBytes: segmentBytes)
         else { return false }
-        func number(_ offset: Int, _ count: Int) -> UInt64 {
-            bytes[offset..<offset + count].reversed().reduce(0) { $0 << 8 | UInt64($1) }
-        }
-        return number(8, 8) == segment.number * segmentBytes && number(24, 8) == systemIdentifier
-            && number(32, 4) == segmentBytes
+        func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }
+        return number(8..<16) == segment.number * segmentBytes && number(24..<32) == systemIdentifier
+            && number(32..<36) == segmentBytes
     }
 }

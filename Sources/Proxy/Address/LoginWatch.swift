@@ -40,7 +40,7 @@ struct LoginWatch {
             }
             message.append(byte)
             guard message.count >= 5 else { continue }
-            let length = 1 + message[1...4].reduce(0) { $0 << 8 | Int($1) }
+            let length = 1 + Int(bigEndianBytes: message[1...4])
             if message[0] == UInt8(ascii: "Z") { return .over }
             if message[0] != UInt8(ascii: "E") {
                 (message, skipping) = ([], length - 5)

@@ -95,7 +95,7 @@ struct StartupPacket: Equatable {
     }
 
     private static func uint32(_ bytes: [UInt8], at offset: Int) -> UInt32 {
-        bytes[offset..<offset + 4].reduce(0) { $0 << 8 | UInt32($1) }
+        UInt32(bigEndianBytes: bytes[offset..<offset + 4])
     }
 
     /// Names and values, each ended by a zero byte; an empty name ends the list.
@@ -188,8 +188,4 @@ struct Refusal: Equatable {
         body.append(0)
         return [UInt8(ascii: "E")] + UInt32(body.count + 4).bigEndianBytes + body
     }
-}
-
-extension FixedWidthInteger {
-    var bigEndianBytes: [UInt8] { withUnsafeBytes(of: bigEndian) { Array($0) } }
 }

@@ -47,9 +47,9 @@ final class EventJournal {
         log(event)
         newest = EventJournal.bounded(newest + [event])
         onEvent?(event)
-        guard let line = try? JSONEncoder().encode(event) else { return }
         let path = self.path
         do {
+            let line = try JSONEncoder().encode(event)
             try worker.submit(
                 { EventJournal.write(Array(line) + [10], to: path) },
                 then: { failure in

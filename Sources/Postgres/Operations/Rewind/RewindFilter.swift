@@ -158,7 +158,7 @@ final class RewindFilter: @unchecked Sendable {
 
         init(_ bytes: [UInt8]) { rest = bytes[...] }
 
-        mutating func number(_ bytes: Int) -> Int { take(bytes).reduce(0) { $0 << 8 | Int($1) } }
+        mutating func number(_ bytes: Int) -> Int { Int(bigEndianBytes: take(bytes)) }
 
         mutating func text() -> String {
             let length = rest.prefix { $0 != 0 }.count

@@ -63,12 +63,8 @@ package struct SlotState {
     }
 
     private subscript(field: Range<Int>) -> UInt64 {
-        get { bytes[field].reversed().reduce(0) { $0 << 8 | UInt64($1) } }
-        set {
-            for (count, index) in field.enumerated() {
-                bytes[index] = UInt8(truncatingIfNeeded: newValue >> (8 * count))
-            }
-        }
+        get { UInt64(littleEndianBytes: bytes[field]) }
+        set { bytes.replaceSubrange(field, with: newValue.littleEndianBytes.prefix(field.count)) }
     }
 }
 
