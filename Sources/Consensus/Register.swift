@@ -48,11 +48,6 @@ public struct Entry<Document: RegisterDocument>: Hashable, Codable, Sendable {
 public struct CastVote: Hashable, Codable, Sendable {
     public var candidate: MemberID
     public var nonce: BootNonce
-
-    public init(candidate: MemberID, nonce: BootNonce) {
-        self.candidate = candidate
-        self.nonce = nonce
-    }
 }
 
 /// What a member must find again after a crash (protocol: What is on disk).
@@ -78,11 +73,4 @@ public struct Promise: Hashable, Codable, Sendable {
     public var instance: Instance
     public var term: Term
     public var until: Instant
-
-    public init(leader: MemberID, instance: Instance, term: Term, until: Instant) {
-        self.leader = leader
-        self.instance = instance
-        self.term = term
-        self.until = until
-    }
 }

@@ -1,5 +1,6 @@
-import Consensus
 import Testing
+
+@testable import Consensus
 
 /// What is easier said in code than in a script.
 @Suite struct RaftTests {

@@ -1,8 +1,8 @@
-import Consensus
 import FoundationEssentials
 import Testing
 
 @testable import Supervision
+@testable import Consensus
 
 @Suite struct PositionTests {
     @Test(arguments: [

@@ -326,12 +326,6 @@ public struct PrimaryRecord: Hashable, Codable, Sendable {
     public var epoch: Term
     /// The timeline of this primary's lineage.
     public var timeline: Timeline
-
-    public init(member: MemberID, epoch: Term, timeline: Timeline) {
-        self.member = member
-        self.epoch = epoch
-        self.timeline = timeline
-    }
 }
 
 /// A request for a switchover. It is committed before the first step, so that every member can report it.
@@ -342,13 +336,6 @@ public struct SwitchoverIntent: Hashable, Codable, Sendable {
     public var term: Term
     /// What asked for the switchover, such as `command`, `signal` or `stop`.
     public var reason: String
-
-    public init(target: MemberID, from: MemberID, term: Term, reason: String) {
-        self.target = target
-        self.from = from
-        self.term = term
-        self.reason = reason
-    }
 }
 
 /// A vote lent to a switchover's target that had none. The former voters are kept in case the target does not
@@ -358,10 +345,4 @@ public struct VoteLoan: Hashable, Codable, Sendable {
     public var before: [MemberID]
     /// The former primary region, when the leadership moves to another region (protocol: Region move).
     public var region: String?
-
-    public init(target: MemberID, before: [MemberID], region: String? = nil) {
-        self.target = target
-        self.before = before
-        self.region = region
-    }
 }

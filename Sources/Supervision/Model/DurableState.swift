@@ -77,11 +77,6 @@ public struct DurableState: Hashable, Codable, Sendable {
 public struct Belonging: Hashable, Codable, Sendable {
     public var cluster: String
     public var peers: [PeerAddress]
-
-    public init(cluster: String, peers: [PeerAddress]) {
-        self.cluster = cluster
-        self.peers = peers
-    }
 }
 
 /// A proposal to bootstrap exactly this cluster with exactly these founders, made by the first founder that

@@ -9,11 +9,6 @@ public struct StateSequence: Hashable, Codable, Sendable {
     public var began: UInt64
     /// The sequence of the newest state that is on disk.
     public var reached: UInt64
-
-    public init(began: UInt64, reached: UInt64) {
-        self.began = began
-        self.reached = reached
-    }
 }
 
 /// The highest sequence seen of a member's state file, and the boot that reached it.
@@ -22,13 +17,6 @@ public struct SeenSequence: Hashable, Codable, Sendable {
     public var instance: Instance
     public var nonce: BootNonce
     public var reached: UInt64
-
-    public init(member: MemberID, instance: Instance, nonce: BootNonce, reached: UInt64) {
-        self.member = member
-        self.instance = instance
-        self.nonce = nonce
-        self.reached = reached
-    }
 }
 
 /// What peers send to a boot of an agent whose state is older than one that they have seen.
@@ -38,12 +26,6 @@ public struct RollbackVerdict: Hashable, Codable, Sendable {
     public var reached: UInt64
     /// Whether there is a leader that can admit the member again.
     public var isLed: Bool
-
-    public init(nonce: BootNonce, reached: UInt64, isLed: Bool) {
-        self.nonce = nonce
-        self.reached = reached
-        self.isLed = isLed
-    }
 }
 
 extension Rule {

@@ -39,12 +39,6 @@ public struct Durability: Hashable, Codable, Sendable {
     /// In mode `quorum_strict`: the highest number of acknowledgements reached, which is kept as a minimum.
     public var floor: Int?
 
-    public init(mode: Mode, current: SyncSet, next: SyncSet? = nil) {
-        self.mode = mode
-        self.current = current
-        self.next = next
-    }
-
     /// Whether an acknowledged commit must survive.
     public var isQuorum: Bool { mode == .quorum || mode == .quorumStrict }
     public var isJoint: Bool { next != nil }
