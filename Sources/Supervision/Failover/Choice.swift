@@ -152,13 +152,8 @@ extension Node {
             !promotion.isKnown(me), now - promotion.startedAt > raft.timings.freezeTimeout,
             document.voters.isMajority(promotion.isFinal)
         else { return nil }
-        var best: (member: MemberID, position: Position)?
-        for (member, position) in frozenPositions(document, promotion)
-        where isEligible(member, document, promotion) {
-            let isFresher = best.map { document.isFresher(position, than: $0.position) } ?? true
-            if isFresher { best = (member, position) }
-        }
-        return best?.member
+        let able = frozenPositions(document, promotion).filter { isEligible($0.0, document, promotion) }
+        return document.freshest(of: able)?.member
     }
 
     private func isEligible(

@@ -126,9 +126,8 @@ extension Node {
     private func knownLoss(_ document: ClusterDocument) -> [String] {
         guard let promotion = leadership?.promotion else { return [] }
         let here = frozenPositions(document, promotion)
-        guard var best = here.first else { return [] }
-        for line in here where document.isFresher(line.1, than: best.1) { best = line }
-        let known = furthestKnown(best.1, document, promotion)
+        guard let best = document.freshest(of: here) else { return [] }
+        let known = furthestKnown(best.position, document, promotion)
         let away = document.members.map(\.id).filter { member in
             document.member(member)?.kind == .data && !here.contains { $0.0 == member }
         }

@@ -159,14 +159,10 @@ extension Node {
     private func freshest(
         of members: [MemberID], _ document: ClusterDocument
     ) -> (member: MemberID, position: Position)? {
-        var best: (member: MemberID, position: Position)?
-        for member in members where holdsValidData(member) {
-            guard let position = position(of: member) else { continue }
-            if best.map({ document.isFresher(position, than: $0.position) }) ?? true {
-                best = (member, position)
-            }
+        let held = members.filter(holdsValidData).compactMap { member in
+            position(of: member).map { (member, $0) }
         }
-        return best
+        return document.freshest(of: held)
     }
 
     private func nobodyLeft(_ document: ClusterDocument, _ heard: [MemberID], _ region: String) -> String {

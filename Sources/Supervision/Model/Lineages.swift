@@ -108,6 +108,13 @@ extension ClusterDocument {
         return (leftEpoch, left.lsn) > (rightEpoch, right.lsn)
     }
 
+    /// The member with the most of the history; the first among equals.
+    func freshest(of held: [(MemberID, Position)]) -> (member: MemberID, position: Position)? {
+        guard var best = held.first else { return nil }
+        for line in held where isFresher(line.1, than: best.1) { best = line }
+        return (member: best.0, position: best.1)
+    }
+
     /// The furthest start of a promotion from the active timeline that never opened. The history reaches at
     /// least this far: the chosen member held that much, though its own WAL has diverged since.
     public var furthestReservation: Position? {

@@ -15,10 +15,7 @@ extension Node {
     }
 
     /// The member's replication lag in seconds, as the local Postgres measures it for its own standbys.
-    func measuredLag(of member: MemberID) -> Double? {
-        guard let name = document?.member(member)?.synchronousName else { return nil }
-        return postgres.report?.standbys.first { $0.name == name }?.lagSeconds
-    }
+    func measuredLag(of member: MemberID) -> Double? { progress(of: member)?.lagSeconds }
 
     func ownReport() -> MemberReport {
         var report = MemberReport(

@@ -56,11 +56,7 @@ extension Node {
     private mutating func reply(_ verdict: CommandAnswer, to asker: Requests.Restart.Asker) {
         switch asker {
         case .request(let request): answer(request, verdict)
-        case .forwarded(let id, let channel):
-            emit(
-                .send(
-                    Envelope(cluster: clusterID, body: .commandAnswer(id: id, verdict)), to: .channel(channel)
-                ))
+        case .forwarded(let id, let channel): send(.commandAnswer(id: id, verdict), to: .channel(channel))
         }
     }
 }
