@@ -8,7 +8,7 @@ extension Node {
         else { return }
         self.leadership?.primary.opened(at: now)
         postgres.opened()
-        record(failoverRecord(leadership))
+        emit(.record(failoverRecord(leadership)))
         // The primary opens anyway: if it is alone, or all members run that release, no other could lead.
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
             record(.unpromotable, .warning, "\(me) leads, and could not take over again: \(why)")
@@ -23,7 +23,7 @@ extension Node {
             || (leadership.primary.isResumed && leadership.primary.diedAt == nil)
     }
 
-    private func failoverRecord(_ leadership: Leadership) -> NewEvent {
+    private func failoverRecord(_ leadership: Leadership) -> EventRecord {
         var marks = [("detected", leadership.detectedAt), ("elected", leadership.startedAt)]
         if let frozen = leadership.promotion.majorityFrozenAt { marks.append(("frozen", frozen)) }
         if let promoted = leadership.promotion.promotedAt, leadership.promotion.promoted != nil {
@@ -39,7 +39,7 @@ extension Node {
             previous = instant
         }
         let timeline = document?.primary?.timeline ?? 0
-        var event = NewEvent(
+        var event = newEvent(
             .open, .notice, "\(me) takes writes as primary of term \(raft.term), timeline \(timeline)")
         event.phases = phases
         event.cause = cause(of: leadership)
@@ -65,9 +65,9 @@ extension Node {
             }) == true
         else { return }
         leadership?.primary.followed(at: now)
-        var event = NewEvent(.followed, .info, "the first standby follows \(me)")
+        var event = newEvent(.followed, .info, "the first standby follows \(me)")
         event.phases = [.init(name: "followed", milliseconds: Double((now - opened).nanoseconds) / 1_000_000)]
-        record(event)
+        emit(.record(event))
     }
 
     /// Why the local primary admits no clients yet; nil when it does, or when this member is not primary.
