@@ -138,8 +138,6 @@ extension Raft {
 
     private var isResuming: Bool { resumeFrom != nil && isGuardArmed }
 
-    mutating func fitnessChanged(_ fitness: Fitness) { self.fitness = fitness }
-
     /// Starts to campaign for the guard's own epoch in a higher term (protocol: Resume).
     mutating func resume() {
         if !isLeader { resumeFrom = now }

@@ -148,7 +148,7 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         case .received(let message, let sender): receive(message, from: sender)
         case .persisted(let token): persisted(token)
         case .guardChanged(let standing): guardChanged(standing)
-        case .fitnessChanged(let fitness): fitnessChanged(fitness)
+        case .fitnessChanged(let fitness): self.fitness = fitness
         case .resume: resume()
         case .noLeaseIsHeld: endBootWait()
         case .propose(let document): propose(document)

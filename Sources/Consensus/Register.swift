@@ -52,10 +52,8 @@ public struct CastVote: Hashable, Codable, Sendable {
 
 /// What a member must find again after a crash (protocol: What is on disk).
 public struct HardState<Document: RegisterDocument>: Hashable, Codable, Sendable {
-    public typealias Vote = CastVote
-
     public var term: Term = 0
-    public var votedFor: Vote?
+    public var votedFor: CastVote?
     public var accepted: Entry<Document>?
     public var committed: Entry<Document>?
 

@@ -2,15 +2,11 @@ import Consensus
 
 /// Chooses the member to promote from the answers to the freeze (protocol: Choosing the freshest).
 extension Node {
-    struct Choice: Hashable {
-        enum Verdict: Hashable {
-            case wait(String)
-            case promote(MemberID)
-            /// This member may lead, but another has more WAL: fetch the missing WAL first.
-            case pull(from: MemberID, Position)
-        }
-
-        var verdict: Verdict
+    enum Choice: Hashable {
+        case wait(String)
+        case promote(MemberID)
+        /// This member may lead, but another has more WAL: fetch the missing WAL first.
+        case pull(from: MemberID, Position)
     }
 
     /// The members whose frozen position counts: their data is valid and part of the current history.
@@ -27,21 +23,20 @@ extension Node {
     /// (protocol: Overrides).
     func chooseFreshest() -> Choice {
         let choice = choose(with: nil)
-        guard case .wait = choice.verdict, let override = document?.pendingOverride else { return choice }
+        guard case .wait = choice, let override = document?.pendingOverride else { return choice }
         return choose(with: override)
     }
 
     func choose(with override: Override?) -> Choice {
         guard let document, let promotion = leadership?.promotion else {
-            return Choice(verdict: .wait("there is no cluster yet"))
+            return .wait("there is no cluster yet")
         }
         // The voters may have changed since the majority froze.
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
-            return Choice(
-                verdict: .wait(
+            return .wait(
                     "a majority of the voters must first stop replication and report their WAL; waiting for "
                         + "\(missing(document, promotion))"
-                ))
+                )
         }
         let positions = frozenPositions(document, promotion)
         let best = freshest(positions, document)
@@ -49,36 +44,34 @@ extension Node {
         let eligible = successor(among: able, document, promotion)
         let isBound = document.durability.isQuorum && override == nil
         if isBound, let reason = missingSyncMembers(positions, document, promotion) {
-            return Choice(verdict: .wait(reason))
+            return .wait(reason)
         }
         guard let best, let eligible else {
-            return Choice(verdict: .wait(nobodyMayLead(positions.map(\.0), promotion)))
+            return .wait(nobodyMayLead(positions.map(\.0), promotion))
         }
         if !isBound, let reason = mustWait(for: best.position, document, promotion, since, override) {
-            return Choice(verdict: .wait(reason))
+            return .wait(reason)
         }
         let fuller = fullest(positions, beyond: eligible.position, document, promotion, isBound: isBound)
         if let fuller, document.isUnopenedTip(fuller.position, of: fuller.member) {
             // Only the member that began to open a timeline may continue from it.
             if isBound {
-                return Choice(
-                    verdict: .wait(
-                        "\(fuller.member) began timeline \(fuller.position.timeline) and must lead"))
+                return .wait(
+                        "\(fuller.member) began timeline \(fuller.position.timeline) and must lead")
             }
         } else if let fuller, eligible.member == me {
-            return Choice(verdict: .pull(from: fuller.member, fuller.position))
+            return .pull(from: fuller.member, fuller.position)
         }
         if !isBound, override == nil, let reason = lagsTooMuch(eligible, best.position, document, promotion) {
-            return Choice(verdict: .wait(reason))
+            return .wait(reason)
         }
         if isPaused, eligible.member != me {
-            return Choice(
-                verdict: .wait("\(eligible.member) would lead, but while paused only the last primary may"))
+            return .wait("\(eligible.member) would lead, but while paused only the last primary may")
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
-            return Choice(verdict: .wait("the leadership was passed to \(eligible.member) a moment ago"))
+            return .wait("the leadership was passed to \(eligible.member) a moment ago")
         }
-        return Choice(verdict: .promote(eligible.member))
+        return .promote(eligible.member)
     }
 
     /// The member with the most WAL; the preferred one among equals.

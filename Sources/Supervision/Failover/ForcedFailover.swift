@@ -63,7 +63,7 @@ extension Node {
         let override = Override(
             .failover, target: wanted, consent ?? Consent(by: "", at: 0), term: raft.term, loss: [])
         let target: MemberID
-        switch choose(with: override).verdict {
+        switch choose(with: override) {
         case .wait(let reason): return .refused(barredText(wanted, reason))
         case .promote(let member): target = member
         case .pull: target = me
@@ -105,7 +105,7 @@ extension Node {
             let reason = decision.reason ?? "\(me) leads and is at rule \(decision.rule)"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
-        guard case .wait = chooseFreshest().verdict else {
+        guard case .wait = chooseFreshest() else {
             return .tryAgain("an automatic failover is under way")
         }
         return nil

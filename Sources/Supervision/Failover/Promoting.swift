@@ -66,12 +66,12 @@ extension Rule {
         name: "transfer", why: "Leadership goes to the member that is best placed to be promoted.",
         applies: { node in
             guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
-                case .promote(let member) = node.chooseFreshest().verdict
+                case .promote(let member) = node.chooseFreshest()
             else { return false }
             return member != node.me
         },
         action: { node in
-            guard case .promote(let member) = node.chooseFreshest().verdict else { return .wait(nil) }
+            guard case .promote(let member) = node.chooseFreshest() else { return .wait(nil) }
             let merit = node.hasMuchToReplay(node.me) ? "can write sooner" : "has more WAL"
             let isReadier = node.grade(of: member) > node.readiness.grade
             return .release(to: member, isReadier ? "\(node.me) is not ready" : "\(member) \(merit)")
@@ -81,7 +81,7 @@ extension Rule {
         name: "reserve-timeline",
         why: "Each promotion reserves a timeline number that the cluster has never used.",
         applies: { node in
-            guard node.needsFreeze, case .promote(let member) = node.chooseFreshest().verdict else {
+            guard node.needsFreeze, case .promote(let member) = node.chooseFreshest() else {
                 return false
             }
             return member == node.me && node.postgres.report?.settled != nil
@@ -107,7 +107,7 @@ extension Rule {
         remedy: "bring back the missing members: then no data is lost",
         applies: { $0.needsFreeze },
         action: { node in
-            switch node.chooseFreshest().verdict {
+            switch node.chooseFreshest() {
             case .wait(let reason): return .wait(reason)
             case .pull(let member, let position):
                 return .wait("fetching WAL from \(member) up to \(position)")

@@ -8,12 +8,12 @@ extension Rule {
         applies: { node in
             guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
                 node.postgres.state == .standby, node.postgres.report?.gate == .closed, node.mayTry(.follow),
-                case .pull = node.chooseFreshest().verdict
+                case .pull = node.chooseFreshest()
             else { return false }
             return true
         },
         action: { node in
-            guard case .pull(let member, let position) = node.chooseFreshest().verdict else {
+            guard case .pull(let member, let position) = node.chooseFreshest() else {
                 return .wait(nil)
             }
             return .pull(member, position)

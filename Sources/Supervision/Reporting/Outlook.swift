@@ -55,7 +55,7 @@ extension Node {
         var successors: [MemberID] = []
         while true {
             let successor: MemberID
-            switch next.chooseFreshest().verdict {
+            switch next.chooseFreshest() {
             case .wait(let reason): return (successors, reason)
             case .promote(let member): successor = member
             case .pull: successor = me
