@@ -1,8 +1,8 @@
 import FoundationEssentials
 import Testing
 
-@testable import Supervision
 @testable import Consensus
+@testable import Supervision
 
 @Suite struct PositionTests {
     @Test(arguments: [

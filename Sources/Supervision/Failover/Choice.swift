@@ -34,9 +34,9 @@ extension Node {
         // The voters may have changed since the majority froze.
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
             return .wait(
-                    "a majority of the voters must first stop replication and report their WAL; waiting for "
-                        + "\(missing(document, promotion))"
-                )
+                "a majority of the voters must first stop replication and report their WAL; waiting for "
+                    + "\(missing(document, promotion))"
+            )
         }
         let positions = frozenPositions(document, promotion)
         let best = freshest(positions, document)
@@ -57,7 +57,7 @@ extension Node {
             // Only the member that began to open a timeline may continue from it.
             if isBound {
                 return .wait(
-                        "\(fuller.member) began timeline \(fuller.position.timeline) and must lead")
+                    "\(fuller.member) began timeline \(fuller.position.timeline) and must lead")
             }
         } else if let fuller, eligible.member == me {
             return .pull(from: fuller.member, fuller.position)
