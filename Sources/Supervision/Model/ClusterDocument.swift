@@ -54,46 +54,6 @@ public struct ClusterDocument: RegisterDocument {
         var fullDisk: FullDisk?
         var upgrade: MajorUpgrade?
 
-        private enum CodingKeys: String, CodingKey {
-            case clusterID
-            case clusterName
-            case generation
-            case systemIdentifier
-            case founding
-            case members
-            case removed
-            case voters
-            case primaryRegion
-            case leaseMilliseconds
-            case durability
-            case maximumLagOnFailover
-            case primary
-            case lineages
-            case maximumTimeline
-            case switchover
-            case loan
-            case pause
-            case credentials
-            case overrides
-            case relays
-            case postgresSettings
-            case wantedLeaseMilliseconds
-            case revokedKeys
-            case security
-            case accessPassage
-            case unaliased
-            case backup
-            case backupRecord
-            case backupVerification
-            case cascades
-            case scheduled
-            case isReleased
-            case isTuned
-            case diskReadOnlyAt
-            case fullDisk
-            case upgrade
-        }
-
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
 
