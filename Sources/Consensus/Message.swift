@@ -24,12 +24,6 @@ public struct VoteRequest: Hashable, Codable, Sendable {
     public var accepted: Version
     /// The highest term whose leader is known to have released it.
     public var releasedTerm: Term
-
-    public init(term: Term, accepted: Version, releasedTerm: Term) {
-        self.term = term
-        self.accepted = accepted
-        self.releasedTerm = releasedTerm
-    }
 }
 
 public struct VoteAnswer<Document: RegisterDocument>: Hashable, Codable, Sendable {
@@ -42,18 +36,6 @@ public struct VoteAnswer<Document: RegisterDocument>: Hashable, Codable, Sendabl
     /// The voter's register when it is newer than the candidate's.
     public var newer: Entry<Document>?
     public var committed: Version
-
-    public init(
-        term: Term, requestedTerm: Term, isPreVote: Bool, refusal: VoteRefusal?,
-        newer: Entry<Document>?, committed: Version
-    ) {
-        self.term = term
-        self.requestedTerm = requestedTerm
-        self.isPreVote = isPreVote
-        self.refusal = refusal
-        self.newer = newer
-        self.committed = committed
-    }
 }
 
 /// Why a voter said no; the names appear in logs and in the scripts of the tests.
@@ -80,18 +62,6 @@ public struct Append<Document: RegisterDocument>: Hashable, Codable, Sendable {
     public var committed: Version
     /// The lease that this leader acts on.
     public var lease: Duration
-
-    public init(
-        term: Term, sequence: UInt64, version: Version, entry: Entry<Document>?, committed: Version,
-        lease: Duration
-    ) {
-        self.term = term
-        self.sequence = sequence
-        self.version = version
-        self.entry = entry
-        self.committed = committed
-        self.lease = lease
-    }
 }
 
 public struct AppendAnswer: Hashable, Codable, Sendable {
@@ -103,13 +73,6 @@ public struct AppendAnswer: Hashable, Codable, Sendable {
     /// Whether that entry's lease is at least the lease of the append: only then the answer extends the
     /// lease.
     public var coversLease: Bool
-
-    public init(term: Term, sequence: UInt64, stored: Version, coversLease: Bool) {
-        self.term = term
-        self.sequence = sequence
-        self.stored = stored
-        self.coversLease = coversLease
-    }
 }
 
 public struct TimeoutNow: Hashable, Codable, Sendable {

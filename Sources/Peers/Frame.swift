@@ -1,3 +1,5 @@
+internal import Platform
+
 /// What a frame is for.
 enum FrameKind: UInt8, Sendable {
     case hello = 1

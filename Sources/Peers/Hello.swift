@@ -1,3 +1,5 @@
+internal import Platform
+
 /// The first frame of either side: who speaks, of which cluster, in which versions.
 ///
 /// A list of fields, each a tag, a length of two bytes and its bytes. Unknown tags are passed over, so that

@@ -1,5 +1,6 @@
-import Consensus
 import TestSupport
+
+@testable import Consensus
 
 /// A cluster that is moved by the commands of a script and writes down what happens.
 ///

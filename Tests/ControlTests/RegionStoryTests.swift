@@ -1,7 +1,7 @@
 import Consensus
-import Supervision
 import Testing
 
+@testable import Supervision
 @testable import matriarch
 
 /// The leadership goes from pg1 in iad to pg2 in ams, where standbys in iad go on counting.

@@ -1,8 +1,8 @@
 import Consensus
-import Supervision
 import Testing
 
 @testable import Control
+@testable import Supervision
 @testable import matriarch
 
 @Suite struct StoryTests {

@@ -1,7 +1,8 @@
-import Consensus
 import Peers
-import Supervision
 import Testing
+
+@testable import Consensus
+@testable import Supervision
 
 @Suite struct EnvelopeCodecTests {
     static let credentials = Credentials(

@@ -1,11 +1,11 @@
 import Consensus
 import Lab
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// A primary with an archive that can be closed, as a network drive that is unreachable.
 struct ArchiveStage {

@@ -1,11 +1,11 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 @Suite(.tags(.slowOnPostgres), .serialized) struct ArchiveTests {
     /// Two primaries die while the archive is down. Timeline 2 was used by a dead branch, and 3 and 5 never.

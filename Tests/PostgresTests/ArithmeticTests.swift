@@ -1,10 +1,10 @@
 import Consensus
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// What needs no Postgres: names, histories, page borders, texts.
 @Suite struct ArithmeticTests {

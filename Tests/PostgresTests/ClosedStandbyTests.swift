@@ -1,11 +1,11 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 @Suite(.serialized) struct ClosedStandbyTests {
     /// `b` becomes a standby of `a` and is started anew in the middle of a batch with many savepoints.

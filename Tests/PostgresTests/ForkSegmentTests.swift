@@ -1,10 +1,10 @@
 import Consensus
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// A standby that has missed two promotions within one segment.
 @Suite(.serialized) struct ForkSegmentTests {

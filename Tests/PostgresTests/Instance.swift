@@ -1,12 +1,12 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// The whole of a test on real Postgres. It runs in a process of its own (`processExitsWith`), where it
 /// becomes a user that Postgres accepts.

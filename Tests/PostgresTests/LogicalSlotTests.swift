@@ -1,9 +1,9 @@
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 @Suite struct LogicalSlotTests {
     @Test(.requiresPostgres) func aCopyDecodesWhatWasRunningWhenItWasMadeAndAnUnprovenOneIsDropped() async {

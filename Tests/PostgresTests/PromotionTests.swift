@@ -1,11 +1,11 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Becoming primary and following one, on real Postgres (protocol: Promotion, Positions).
 @Suite(.serialized) struct PromotionTests {

@@ -1,12 +1,12 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Taking a diverged directory back (protocol: Rejoining), on real Postgres.
 @Suite(.serialized) struct RewindTests {

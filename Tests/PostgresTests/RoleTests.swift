@@ -1,11 +1,11 @@
 import Consensus
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// What the agent does to the cluster's roles, and what it leaves to the operator.
 @Suite struct RoleTests {

@@ -1,10 +1,10 @@
 import Consensus
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Replication while a new password of the replication role spreads.
 @Suite(.serialized) struct SourcePasswordTests {

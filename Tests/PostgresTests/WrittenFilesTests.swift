@@ -1,10 +1,10 @@
 import Consensus
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Pins what the agent hands to Postgres: its files, the postmaster's arguments and the options of sessions.
 @Suite struct WrittenFilesTests {

@@ -1,6 +1,6 @@
-import Consensus
 import TestSupport
 
+@testable import Consensus
 @testable import Supervision
 
 /// The vocabulary of the scripts.

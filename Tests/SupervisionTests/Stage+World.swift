@@ -1,6 +1,6 @@
-import Consensus
 import TestSupport
 
+@testable import Consensus
 @testable import Supervision
 
 /// What a leader said last, to be repeated.

@@ -1,4 +1,5 @@
 internal import FoundationEssentials
+internal import Platform
 
 /// What a client asks of the agent: a command of the table with its flags.
 public struct ControlRequest: Codable, Equatable, Sendable {

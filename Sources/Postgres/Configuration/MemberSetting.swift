@@ -18,13 +18,6 @@ public struct MemberSetting: Hashable, Codable, Sendable {
     /// The value that Postgres runs with, where it waits for a restart or has refused this one.
     public var running: String?
 
-    public init(name: String, value: String, origin: Origin, running: String? = nil) {
-        self.name = name
-        self.value = value
-        self.origin = origin
-        self.running = running
-    }
-
     /// Longer values are cut, so that all fit into one message between agents.
     public static let longestValue = 300
     private static let mostSettings = 500

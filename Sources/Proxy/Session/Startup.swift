@@ -1,3 +1,5 @@
+internal import Platform
+
 /// The first packet of a client, read just far enough to know what to do with it.
 ///
 /// Everything after it is opaque: the proxy neither decrypts nor understands what it relays.

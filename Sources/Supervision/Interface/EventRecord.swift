@@ -41,11 +41,6 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public struct Phase: Hashable, Codable, Sendable {
         public var name: String
         public var milliseconds: Double
-
-        public init(name: String, milliseconds: Double) {
-            self.name = name
-            self.milliseconds = milliseconds
-        }
     }
 
     public init(

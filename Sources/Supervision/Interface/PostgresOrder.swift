@@ -73,20 +73,6 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var formerPasswords: [String] = []
     /// Nil while the members do not replicate with the agents' certificates.
     public var tls: TLS?
-
-    public init(
-        member: MemberID, address: String, port: Int, applicationName: String, slot: String, role: String,
-        password: String, timeline: Timeline
-    ) {
-        self.member = member
-        self.address = address
-        self.port = port
-        self.applicationName = applicationName
-        self.slot = slot
-        self.role = role
-        self.password = password
-        self.timeline = timeline
-    }
 }
 
 public struct PromotionPlan: Hashable, Codable, Sendable {
@@ -95,11 +81,6 @@ public struct PromotionPlan: Hashable, Codable, Sendable {
     public var skip: [Timeline]
     /// The last primary's logical slots, which the local slot copies are made to match; nil when unknown.
     public var slots: SlotList?
-
-    public init(timeline: Timeline, skip: [Timeline]) {
-        self.timeline = timeline
-        self.skip = skip
-    }
 }
 
 public struct ClonePlan: Hashable, Codable, Sendable {
@@ -141,17 +122,6 @@ public struct RewindPlan: Hashable, Codable, Sendable {
     public var systemIdentifier: UInt64
     /// The divergence according to the document. What Postgres' own tools find must agree.
     public var divergence: Divergence
-
-    public init(
-        member: MemberID, source: Upstream, siblings: [Upstream], systemIdentifier: UInt64,
-        divergence: Divergence
-    ) {
-        self.member = member
-        self.source = source
-        self.siblings = siblings
-        self.systemIdentifier = systemIdentifier
-        self.divergence = divergence
-    }
 }
 
 /// What the agent manages in Postgres, derived from the committed document.
@@ -196,21 +166,6 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var isReadOnly = false
     /// This member keeps as little WAL as it can.
     public var savesSpace = false
-
-    public init(
-        synchronousStandbys: SynchronousStandbys, memberAddresses: [String], slots: [String],
-        credentials: Credentials, lease: Duration, isPrimary: Bool, timeline: Timeline?,
-        history: [Timeline]? = nil
-    ) {
-        self.synchronousStandbys = synchronousStandbys
-        self.memberAddresses = memberAddresses
-        self.slots = slots
-        self.credentials = credentials
-        self.lease = lease
-        self.isPrimary = isPrimary
-        self.timeline = timeline
-        self.history = history
-    }
 }
 
 /// How an order ended; every ending brings a fresh report.

@@ -85,10 +85,5 @@ public struct BootstrapProposal: Hashable, Codable, Sendable {
     public var document: ClusterDocument
     public var proposer: MemberID
 
-    public init(document: ClusterDocument, proposer: MemberID) {
-        self.document = document
-        self.proposer = proposer
-    }
-
     public var founders: [MemberID] { document.members.map(\.id) }
 }

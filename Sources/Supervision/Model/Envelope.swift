@@ -100,12 +100,6 @@ public struct RosterLine: Hashable, Codable, Sendable {
     public var ageMilliseconds: Int64
     /// The highest state sequence seen of the member, so that any member can detect its rollback.
     public var witnessed: SeenSequence?
-
-    public init(member: MemberID, report: MemberReport, ageMilliseconds: Int64) {
-        self.member = member
-        self.report = report
-        self.ageMilliseconds = ageMilliseconds
-    }
 }
 
 public struct FreezeAnswer: Hashable, Codable, Sendable {
@@ -133,18 +127,6 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     public var begunRecordEnd: LSN?
     /// See `Beacon.system`.
     public var system: UInt64?
-
-    public init(
-        term: Term, verdict: Verdict, dataState: DataState, unpromotable: String?, isLastPrimary: Bool,
-        lastPrimary: Position?
-    ) {
-        self.term = term
-        self.verdict = verdict
-        self.dataState = dataState
-        self.unpromotable = unpromotable
-        self.isLastPrimary = isLastPrimary
-        self.lastPrimary = lastPrimary
-    }
 }
 
 public struct JoinRequest: Hashable, Codable, Sendable {
@@ -155,11 +137,6 @@ public struct JoinRequest: Hashable, Codable, Sendable {
     public var postgresMajor: Int?
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
-
-    public init(member: Member, systemIdentifier: UInt64?) {
-        self.member = member
-        self.systemIdentifier = systemIdentifier
-    }
 }
 
 public struct JoinAnswer: Hashable, Codable, Sendable {
@@ -168,12 +145,6 @@ public struct JoinAnswer: Hashable, Codable, Sendable {
     /// The leader's address, for a node that asked another member.
     public var leaderAddress: String?
     public var leaderPeerPort: Int?
-
-    public init(refusal: String?, leaderAddress: String?, leaderPeerPort: Int?) {
-        self.refusal = refusal
-        self.leaderAddress = leaderAddress
-        self.leaderPeerPort = leaderPeerPort
-    }
 }
 
 public struct FounderHello: Hashable, Codable, Sendable {
@@ -183,10 +154,4 @@ public struct FounderHello: Hashable, Codable, Sendable {
     public var isBlank: Bool
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
-
-    public init(member: Member, expected: Int, isBlank: Bool) {
-        self.member = member
-        self.expected = expected
-        self.isBlank = isBlank
-    }
 }

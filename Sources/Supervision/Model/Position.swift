@@ -87,17 +87,4 @@ public struct Lineage: Hashable, Codable, Sendable {
         guard let parent, let startLSN else { return nil }
         return Position(timeline: parent, lsn: startLSN)
     }
-
-    public init(
-        epoch: Term, timeline: Timeline, parent: Timeline?, switchLSN: LSN? = nil, member: MemberID,
-        startLSN: LSN? = nil, status: Status
-    ) {
-        self.epoch = epoch
-        self.timeline = timeline
-        self.parent = parent
-        self.switchLSN = switchLSN
-        self.member = member
-        self.startLSN = startLSN
-        self.status = status
-    }
 }

@@ -7,12 +7,6 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var mode: String
         public var standbys: [String]
         public var need: Int
-
-        public init(mode: String, standbys: [String], need: Int) {
-            self.mode = mode
-            self.standbys = standbys
-            self.need = need
-        }
     }
 
     public struct Checks: Hashable, Codable, Sendable {

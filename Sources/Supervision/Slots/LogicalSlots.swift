@@ -110,12 +110,6 @@ public struct SlotCare: Hashable, Codable, Sendable {
         public var slot: String
         public var database: String
         public var to: LSN
-
-        public init(slot: String, database: String, to: LSN) {
-            self.slot = slot
-            self.database = database
-            self.to = to
-        }
     }
 
     /// The proof to record for a slot copy.
@@ -159,9 +153,4 @@ public struct SlotCare: Hashable, Codable, Sendable {
 public struct SlotFetchPlan: Hashable, Codable, Sendable {
     public var source: Upstream
     public var slots: [String]
-
-    public init(source: Upstream, slots: [String]) {
-        self.source = source
-        self.slots = slots
-    }
 }

@@ -1,4 +1,5 @@
 import Backup
+import Config
 import Control
 import Platform
 import Postgres

@@ -1,6 +1,7 @@
 import Consensus
-import Supervision
 import TestSupport
+
+@testable import Supervision
 
 /// A Postgres that takes the agents' orders: a real one, or the simulator's model of it.
 protocol Server: AnyObject {
