@@ -112,7 +112,7 @@ func stages(_ bundle: String) -> [(name: String, words: [String])] {
     let seeds = ProcessInfo.processInfo.environment["SEEDS"] ?? "1..200"
     let all = [
         ("scripts", tests + ["ConsensusTests|SupervisionTests"]),
-        ("stories", tests + ["SimulatorTests", "--skip", "SwarmTests|MinimiserTests|HerdCostTests"]),
+        ("stories", tests + ["SimulatorTests", "--skip", "SwarmTests|MinimiserTests|ClusterCostTests"]),
         ("seeds \(seeds)", [".build/release/matriarch-simulate", "--seeds", seeds]),
     ]
     return ProcessInfo.processInfo.environment["ONLY_SCRIPTS"] == nil ? all : [all[0]]

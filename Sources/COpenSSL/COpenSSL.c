@@ -207,7 +207,7 @@ static int is_nearly_in_time(const X509 *certificate) {
            X509_cmp_time(X509_get0_notBefore(certificate), &late) < 0;
 }
 
-// A date alone must not take a herd apart that works: neither a renewal that was forgotten nor a clock that
+// A date alone must not take a cluster apart that works: neither a renewal that was forgotten nor a clock that
 // jumped. An old list of revoked certificates is still one.
 static int forgive_dates(int is_good, X509_STORE_CTX *store) {
     if (is_good) return 1;

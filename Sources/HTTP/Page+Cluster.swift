@@ -16,7 +16,7 @@ extension Page {
 
                 """
         }
-        return "<section id=\"herd\" aria-label=\"Members\">\(fields)</section>"
+        return "<section id=\"members\" aria-label=\"Members\">\(fields)</section>"
     }
 
     private func node(_ line: StatusReport.Line) -> HTML {

@@ -36,7 +36,7 @@ struct Page {
         <noscript><meta http-equiv="refresh" content="5"></noscript>
         </head>
         <body>
-        <a class="skip" href="#herd">To the members</a>
+        <a class="skip" href="#members">To the members</a>
         <header><p>Cluster <strong>\(status.cluster)</strong>, as <strong>\(status.node)</strong> sees it</p>
         <p id="pulse" class="still">\(WallClock.iso8601().prefix(19)) UTC</p></header>
         <main>

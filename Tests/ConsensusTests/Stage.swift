@@ -225,7 +225,7 @@ extension Stage {
     private func known(_ name: String, _ command: ScriptCommand) throws -> MemberID {
         let id = MemberID(name)
         guard cluster.order.contains(id) else {
-            throw ScriptError(place: command.place, problem: "no member '\(name)' in this herd")
+            throw ScriptError(place: command.place, problem: "no member '\(name)' in this cluster")
         }
         return id
     }

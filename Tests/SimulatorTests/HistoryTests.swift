@@ -17,7 +17,7 @@ import Testing
         let marks = try SourceTree.read(SourceTree.root + "/" + file).split(separator: "\n").map { line in
             try JSONDecoder().decode(Mark.self, from: Data(line.utf8))
         }
-        let first = try #require(marks.first { $0.mark == Mark.whole }, "it must begin with a whole herd")
+        let first = try #require(marks.first { $0.mark == Mark.whole }, "it must begin with a whole cluster")
         var replay = Replay(nodes: first.nodes.count, seed: seed)
         for (mark, next) in zip(marks, marks.dropFirst()) {
             try replay.take(mark)

@@ -38,7 +38,7 @@ extension ClusterNode {
     /// - Parameter minor: `.older` takes the update back.
     public func installMinorUpdate(to minor: PostgresMinor = .newer) throws {
         guard installation.ownPostgresMajor != nil else {
-            throw LabError("\(name) runs this machine's Postgres; make the herd with ownPostgres")
+            throw LabError("\(name) runs this machine's Postgres; make the cluster with ownPostgres")
         }
         let manager = FileManager.default
         let unpacked = ownPostgresRoot + ".dpkg-new"

@@ -20,7 +20,7 @@ struct CommitBench {
         try cluster.start()
         try untilStandbysCount(cluster)
         try compare(
-            [plain.first.endpoint, try cluster.primary().database], names: ("alone", "herd"), in: cluster)
+            [plain.first.endpoint, try cluster.primary().database], names: ("alone", "cluster"), in: cluster)
         try cluster.destroy()
     }
 

@@ -15,7 +15,8 @@ final class Demo {
         try introduce(cluster)
         try cluster.start()
         let view = try cluster.until(cluster.isSettled, within: Demo.timeout)
-        chapter("The herd is up: \(view.primary ?? "nobody") is the primary, the others were cloned from it")
+        chapter(
+            "The cluster is up: \(view.primary ?? "nobody") is the primary, the others were cloned from it")
         try show(cluster, "status")
         try showNews(cluster)
 
@@ -130,7 +131,7 @@ final class Demo {
             return tell("All processes and files of the demo are gone.")
         }
         try cluster.keep()
-        chapter("The herd stays up (KEEP=1). To play with it:")
+        chapter("The cluster stays up (KEEP=1). To play with it:")
         for command in commands(cluster) { tell("  \(command)") }
         tell("To stop it and remove everything:")
         tell("  \(Programs.ownPath) stop")

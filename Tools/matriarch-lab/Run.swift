@@ -29,7 +29,7 @@ private func usage() -> Never {
         """
         usage: matriarch-lab demo [--keep]   three nodes on this machine, shown from birth to failover
                matriarch-lab demo --regions  nine nodes in five regions: one is lost, the leadership moves
-               matriarch-lab stop            ends the herds that `demo --keep` left running
+               matriarch-lab stop            ends the clusters that `demo --keep` left running
                matriarch-lab bench           measures failovers, beside Postgres without Matriarch
                matriarch-lab compare         the same faults for Matriarch and its peers (make compare)
         """, to: STDERR_FILENO)
@@ -39,7 +39,8 @@ private func usage() -> Never {
 private func stop() {
     let stopped = Registry.stopLeft()
     printLine(
-        stopped.isEmpty ? "no herd of yours was left running" : "stopped: \(stopped.joined(separator: ", "))")
+        stopped.isEmpty
+            ? "no cluster of yours was left running" : "stopped: \(stopped.joined(separator: ", "))")
 }
 
 /// Two plain servers until somebody ends us: what the test of clearing up interrupts.

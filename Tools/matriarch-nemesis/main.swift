@@ -7,8 +7,8 @@ let usage = """
                              [--history FILE] [--archive] [--operator]
            matriarch-nemesis soak [--minutes N]
 
-    Makes a herd on this machine, breaks it in ever new ways while clients write, and tells whether anything
-    that they were told was untrue. Needs root; touches nothing but its own namespaces and directories.
+    Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
+    anything that they were told was untrue. Needs root; touches nothing but its own namespaces and directories.
 
       --minutes  how long; 10
       --seed     which strikes in which order; at random

@@ -15,14 +15,14 @@ enum SimulateCommand {
         --seeds A..B  many runs on all cores; names those that fail
         --verbose     prints the whole trace (columns: docs/internals/simulator.md)
         --minutes M   simulated time of each run, 10 when left out
-        --members N   founders of the herd; from the seed when left out
+        --members N   founders of the cluster; from the seed when left out
         --steps N     stops after this many events
         --minimise    shrinks a failing run, and prints the command for the smallest that still fails
         --without A,B leaves out these troubles, named as the trace and the options name them
         --only 3,17   of the injections that the trace numbers, only these happen
         --milliseconds M  as --minutes
         --digest      prints a hash over every step of each run; with --verbose after each step
-        --cost        what a quiet herd costs its leader, by the number of members
+        --cost        what a quiet cluster costs its leader, by the number of members
         --jobs N      threads, one per core when left out
         """
 
@@ -87,7 +87,7 @@ enum SimulateCommand {
         print("members  sent/s  received/s  leader µs/s  µs per member  other member µs/s")
         for members in [3, 5, 8, 13, 23] {
             guard let cost = ClusterCost.measure(members: members, clock: { ThreadClock.now() }) else {
-                print("a herd of \(members) did not become whole")
+                print("a cluster of \(members) did not become whole")
                 return 1
             }
             let leader = microseconds(cost.leader)

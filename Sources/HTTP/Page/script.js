@@ -2,9 +2,9 @@
 // this adds only what a page can't say in words: threads between the nodes, curves, and a lease that runs out.
 (function () {
     "use strict";
-    var every = 1000, patience = 3000, kept = 90;
+    var every = 1000, timeout = 3000, kept = 90;
     var heard = performance.now(), history = {}, sources = {}, busy = false;
-    var parts = ["verdict", "facts", "herd", "why", "events"];
+    var parts = ["verdict", "facts", "members", "why", "events"];
     var $ = function (id) { return document.getElementById(id); };
 
     function take(text) {
@@ -28,7 +28,7 @@
     function ask() {
         if (busy || document.hidden) return;
         busy = true;
-        var stop = new AbortController(), timer = setTimeout(function () { stop.abort(); }, patience);
+        var stop = new AbortController(), timer = setTimeout(function () { stop.abort(); }, timeout);
         fetch(location.href, { signal: stop.signal, cache: "no-store" })
             .then(function (answer) { return answer.text(); }).then(take)
             .catch(function () { })
@@ -36,7 +36,7 @@
     }
 
     function tell() {
-        var silent = performance.now() - heard, lost = silent > patience, pulse = $("pulse");
+        var silent = performance.now() - heard, lost = silent > timeout, pulse = $("pulse");
         var text = lost ? "no answer from this node for " + Math.round(silent / 1000) + " s" : "live";
         pulse.classList.remove("still");
         pulse.classList.toggle("lost", lost);
@@ -108,10 +108,10 @@
 
     // To each node from the one whose log it gets.
     function threads() {
-        var herd = $("herd"), old = $("threads"), primary = document.querySelector(".node.primary");
+        var members = $("members"), old = $("threads"), primary = document.querySelector(".node.primary");
         if (old) old.remove();
-        if (!herd) return;
-        var frame = herd.getBoundingClientRect(), picture = svg("svg", { id: "threads", "aria-hidden": "true" });
+        if (!members) return;
+        var frame = members.getBoundingClientRect(), picture = svg("svg", { id: "threads", "aria-hidden": "true" });
         document.querySelectorAll(".node[data-follows]").forEach(function (node) {
             var source = $("node-" + node.dataset.follows) || primary;
             if (!source) return;
@@ -121,7 +121,7 @@
             picture.append(svg("path", { "class": Number(node.dataset.lag) > 16777216 ? "late" : "",
                 d: "M" + d.slice(0, 2).join(" ") + "C" + d.slice(2).join(" ") }));
         });
-        herd.append(picture);
+        members.append(picture);
     }
 
     function draw() {

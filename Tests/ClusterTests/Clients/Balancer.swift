@@ -13,7 +13,7 @@ final class Balancer: Sendable {
 
     init(_ endpoints: [Endpoint]) throws {
         guard let any = SocketAddress(host: "127.0.0.1", port: 0), var endpoint = endpoints.first else {
-            throw LabError("no door to balance")
+            throw LabError("no endpoint to balance")
         }
         listener = try Sockets.listen(on: any)
         endpoint.address = "127.0.0.1"

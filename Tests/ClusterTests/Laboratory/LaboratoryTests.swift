@@ -114,7 +114,7 @@ extension RealPostgres {
         @Test(
             "The demo, interrupted at any time or with nobody reading on, leaves nothing behind",
             .requiresPostgres, .requiresCluster,
-            arguments: [("The herd is up", SIGPIPE), ("machine is lost", SIGINT), ("Cleaning up", SIGINT)])
+            arguments: [("The cluster is up", SIGPIPE), ("machine is lost", SIGINT), ("Cleaning up", SIGINT)])
         func interruptedDemo(_ words: String, _ signal: Int32) throws {
             let victim = try LaboratoryProcess.startDemo(until: words)
             if signal == SIGPIPE { victim.stopReading() } else { kill(victim.pid, signal) }

@@ -47,7 +47,7 @@ final class LoginStream: Sendable {
     /// Waits until Postgres has decided on a few more logins at each endpoint.
     func awaitLogins() {
         let before = state.withLock { $0.decided }
-        waitUntil("logins are decided at every door", within: Arena.timeout) {
+        waitUntil("logins are decided at every endpoint", within: Arena.timeout) {
             let now = state.withLock { $0.decided }
             return endpoints.allSatisfy { now[$0, default: 0] >= before[$0, default: 0] + 3 }
         }

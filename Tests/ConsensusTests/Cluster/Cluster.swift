@@ -42,13 +42,13 @@ final class Cluster {
     init(seed: UInt64 = 1) { self.seed = seed }
 
     subscript(id: MemberID) -> ClusterMember {
-        guard let member = members[id] else { fatalError("no member \(id) in this herd") }
+        guard let member = members[id] else { fatalError("no member \(id) in this cluster") }
         return member
     }
 
     func add(_ member: ClusterMember) {
         invariant(
-            members.updateValue(member, forKey: member.id) == nil, "\(member.id) is in the herd already")
+            members.updateValue(member, forKey: member.id) == nil, "\(member.id) is in the cluster already")
         order.append(member.id)
         all.append(member)
     }

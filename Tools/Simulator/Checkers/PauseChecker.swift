@@ -14,7 +14,7 @@ struct PauseChecker: Checker {
                 let lineage = document.currentLineage, lineage.status == .reserved,
                 lineage.member != document.lastPrimary
             else { return nil }
-            return "\(machine.id) has a timeline set aside for \(lineage.member) in a paused herd"
+            return "\(machine.id) has a timeline set aside for \(lineage.member) in a paused cluster"
         case .ordered(let machine, .promote):
             guard let document = machine.agent.node?.document, document.pause != nil,
                 document.lastPrimary != machine.id
