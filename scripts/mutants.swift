@@ -81,6 +81,8 @@ func writeTree(_ mutants: [Mutant], to tree: String) throws {
     }
 }
 
+let failureMark = " recorded an issue"
+
 /// - Returns: what it wrote, and whether all was well; nil is for one that did not end in time.
 func run(_ words: [String], in folder: String, mutant: Int, limit: TimeInterval) throws -> (
     String, isWell: Bool
@@ -89,20 +91,25 @@ func run(_ words: [String], in folder: String, mutant: Int, limit: TimeInterval)
     process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
     process.arguments = words
     process.currentDirectoryURL = URL(fileURLWithPath: folder)
-    process.environment = ProcessInfo.processInfo.environment.merging(["MUTANT": "\(mutant)"]) { $1 }
+    // A backtracer would outlive a process that is killed while it crashes, and `waitUntilExit` would hang.
+    let variables = ["MUTANT": "\(mutant)", "SWIFT_BACKTRACE": "enable=no"]
+    process.environment = ProcessInfo.processInfo.environment.merging(variables) { $1 }
     let log = "\(folder)/output.log"
     FileManager.default.createFile(atPath: log, contents: nil)
     let output = FileHandle(forWritingAtPath: log)
     (process.standardOutput, process.standardError) = (output, output)
     try process.run()
     let end = Date() + limit
-    while process.isRunning, Date() < end { usleep(20_000) }
-    guard !process.isRunning else {
+    func written() -> Data { FileManager.default.contents(atPath: log) ?? Data() }
+    // The first failed expectation settles it.
+    func hasFailed() -> Bool { written().range(of: Data(failureMark.utf8)) != nil }
+    while process.isRunning, Date() < end, !hasFailed() { usleep(100_000) }
+    if process.isRunning {
         kill(process.processIdentifier, SIGKILL)
         process.waitUntilExit()
-        return nil
+        if !hasFailed() { return nil }
     }
-    let text = String(decoding: FileManager.default.contents(atPath: log) ?? Data(), as: UTF8.self)
+    let text = String(decoding: written(), as: UTF8.self)
     return (text, process.terminationReason == .exit && process.terminationStatus == 0)
 }
 
@@ -122,7 +129,7 @@ func stages(_ bundle: String) -> [(name: String, words: [String])] {
 func complaint(in text: String) -> String {
     let lines = text.split(separator: "\n")
     let line =
-        lines.first { $0.contains(" failed after ") && $0.contains("Test ") } ?? lines.first {
+        lines.first { $0.contains(failureMark) } ?? lines.first {
             $0.contains("Fatal error")
         }
         ?? lines.first { $0.hasPrefix("seed ") } ?? lines.last ?? "it ended badly"
