@@ -65,6 +65,16 @@ import Testing
         #expect(cluster.source(of: "c") == "a")
     }
 
+    @Test func theOnlyStandbyThatCommitsCanWaitForStaysWithThePrimary() {
+        let cluster = Cluster(3, lease: .seconds(2)) {
+            $0.synchronousMode = .quorum
+            $0.tags = ["b": ["nosync"], "c": ["replicatefrom=b"]]
+        }
+        cluster.run(for: .seconds(60))
+        #expect(cluster.source(of: "c") == "a", "\(cluster.traceTail)")
+        #expect(cluster.document?.durability.counts("c") == true)
+    }
+
     @Test func twoThatNameEachOtherStreamFromThePrimary() throws {
         let cluster = Cluster(3, lease: .seconds(2)) {
             $0.tags = ["b": ["replicatefrom=c", "nofailover"], "c": ["replicatefrom=b", "nofailover"]]
