@@ -8,7 +8,7 @@ let usage = """
            matriarch-nemesis soak [--minutes N]
 
     Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
-    anything that they were told was untrue. Needs root; touches nothing but its own namespaces and directories.
+    anything that they were told was untrue. Needs root; touches nothing but its own namespaces and files.
 
       --minutes  how long; 10
       --seed     which strikes in which order; at random
