@@ -18,6 +18,15 @@ struct SwarmTests {
         #expect(outcome.rewinds > 0)
     }
 
+    @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
+        #expect(simulation(158_424_434, minutes: 2).run().violation == nil)
+    }
+
+    @Test(.tags(.longSweep)) func whatAPrimaryAcknowledgesAfterAForcedFailoverIsGivenUp() {
+        let outcome = simulation(158_424_094, minutes: 10).run()
+        #expect(outcome.violation == nil && outcome.lostWrites > 0)
+    }
+
     @Test(arguments: 1...4 as ClosedRange<UInt64>)
     func aFewSeedsGiveNoCauseForComplaint(_ seed: UInt64) {
         let outcome = simulation(seed, minutes: 2).run()

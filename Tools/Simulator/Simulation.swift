@@ -89,7 +89,9 @@ public struct Simulation: Hashable, Sendable {
             return world.fail("I29 liveness", "no client's write comes to an end")
         }
         // A standby that lags for a moment is counted again by a change, which may be under way just now.
-        world.run(until: world.now + .seconds(5)) { Settled.complaint(in: world) == nil }
+        // One that is about to stream from another standby is not, and its cascade begins within 10 s.
+        let cascades = options.tags.values.joined().contains { $0.hasPrefix("replicatefrom=") }
+        world.run(until: world.now + .seconds(cascades ? 15 : 5)) { Settled.complaint(in: world) == nil }
         if let complaint = Settled.complaint(in: world) {
             world.fail("I29 liveness", "not for long: \(complaint)")
         }

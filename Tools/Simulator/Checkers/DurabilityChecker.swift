@@ -11,6 +11,8 @@ struct DurabilityChecker: Checker {
     let sights: [Sight] = [.synchronous, .history, .write]
     /// For each branch of the WAL, the LSN up to which clients know it.
     private var known: [LSN?] = []
+    /// The branches on which a primary that could not be fenced still wrote when a failover was forced.
+    private var givenUp: Set<Int> = []
     /// The last upgrade that was rolled back.
     private var rolledBack: String?
 
@@ -20,7 +22,8 @@ struct DurabilityChecker: Checker {
         case .acknowledged(let machine, let log):
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
-                document.durability.isQuorum || document.primary?.member == machine.id
+                document.primary?.member == machine.id
+                    || document.durability.isQuorum && !givenUp.contains(log.branch)
             else { return nil }
             while known.count <= log.branch { known.append(nil) }
             known[log.branch] = max(known[log.branch] ?? .zero, log.end)
@@ -51,6 +54,10 @@ struct DurabilityChecker: Checker {
         // standbys have left.
         let stoodStill = machine.hardware.continuedAt > machine.postgres.promotionBegan
         if world.isLeftBehind(machine) || stoodStill { return nil }
+        if world.newestCommitted?.document.pendingOverride != nil {
+            let unfenced = world.machines.filter { $0 !== machine && $0.postgres.mightAcknowledge }
+            givenUp.formUnion(unfenced.compactMap { $0.postgres.directory?.log.branch })
+        }
         let missing = known.enumerated().compactMap { branch, end -> Log? in
             guard let end, !world.wal.contains(Log(branch: branch, end: end), in: log) else { return nil }
             return Log(branch: branch, end: end)

@@ -12,6 +12,8 @@ struct PromotionChecker: Checker {
     private struct Answer {
         let from: MemberID
         let answer: FreezeAnswer
+        /// A member names the system only once it has heard of an upgrade. Until then its data tells.
+        let system: UInt64?
     }
 
     private var heard: [MemberID: [Term: [Answer]]] = [:]
@@ -21,8 +23,9 @@ struct PromotionChecker: Checker {
         switch seen {
         case .delivered(let machine, let envelope, let from):
             guard case .frozen(let answer) = envelope.body else { return nil }
+            let system = answer.system ?? from.postgres.directory?.systemIdentifier
             heard[machine.id, default: [:]][answer.term, default: []].append(
-                Answer(from: from.id, answer: answer))
+                Answer(from: from.id, answer: answer, system: system))
             return nil
         case .persisting(let machine, let state):
             guard let document = state.hard.accepted?.document, let lineage = document.currentLineage,
@@ -44,7 +47,7 @@ struct PromotionChecker: Checker {
     ) -> String? {
         // Positions of another system identifier say nothing of this history.
         let answers = (heard[machine.id]?[lineage.epoch] ?? []).filter {
-            document.upgrade == nil || $0.answer.system == document.systemIdentifier
+            document.upgrade == nil || $0.system == document.systemIdentifier
         }
         let isMajority = document.voters.isMajority { voter in
             // A witness has nothing to freeze: whatever it said would be that.
