@@ -388,8 +388,7 @@ public struct Node: Sendable {
         let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.failure
         let succeeded = outcome.result == .done
         guard let job = jobs.finished(id, error: error, at: now) else { return }
-        // A stop ends the sessions of what runs beside it.
-        let level: EventRecord.Level = jobs.foreground?.order.kind == .stop ? .info : .warning
+        let level: EventRecord.Level = job.ranBesideStop ? .info : .warning
         if let error { record(.failed, level, "\(job.order.kind.activity) failed on \(me): \(error)") }
         switch job.order {
         case .promote(let plan): concludePromotion(plan, outcome)

@@ -7,6 +7,8 @@ struct Job: Sendable {
     let since: Instant
     fileprivate(set) var progress: String?
     fileprivate(set) var isCancelled = false
+    /// Postgres was being stopped while it ran, which ends its sessions.
+    fileprivate(set) var ranBesideStop = false
     /// When an event last reported the job's progress.
     fileprivate var progressRecordedAt: Instant?
 }
@@ -42,7 +44,13 @@ struct Jobs: Sendable {
     func failureCount(of kind: OrderKind) -> Int { failure(of: kind)?.count ?? 0 }
 
     mutating func start(_ order: PostgresOrder, at now: Instant) -> NodeEffect {
-        let job = Job(id: nextID, order: order, since: now)
+        var job = Job(id: nextID, order: order, since: now)
+        job.ranBesideStop = foreground?.order.kind == .stop
+        if order.kind == .stop {
+            for lane in [OrderKind.Lane.background, .checkpoint, .archive, .upgrade] {
+                self[lane]?.ranBesideStop = true
+            }
+        }
         nextID += 1
         self[order.kind.lane] = job
         return .postgres(job.id, order)
