@@ -68,16 +68,8 @@ extension Rule {
 }
 
 extension Node {
-    /// What a primary's word on the archive means for the history as it is now: WAL past a fork does not
-    /// count. Nil for a timeline that the committed document does not have yet.
-    private func archived(by word: Position?) -> LSN? {
-        guard let word, let document else { return nil }
-        switch document.standing(of: word) {
-        case .current, .ancestor: return word.lsn
-        case .diverged: return document.divergence(of: word)?.fork.lsn
-        case .unknown: return nil
-        }
-    }
+    /// What a primary's report on the archive means for the history as it is now.
+    private func archived(by word: Position?) -> LSN? { word.flatMap { document?.historyHeld(by: $0) } }
 
     fileprivate var archivePlan: ArchivePlan {
         let others = document?.members.filter { $0.kind == .data && $0.id != me && isReachable($0.id) } ?? []

@@ -97,15 +97,3 @@ extension Node {
         }
     }
 }
-
-extension ClusterDocument {
-    /// How far the WAL that ends at `position` agrees with the history. WAL past the fork, mostly a partial
-    /// record, never counted. Nil when the document does not know the timeline.
-    fileprivate func historyHeld(by position: Position) -> LSN? {
-        switch standing(of: position) {
-        case .current, .ancestor: position.lsn
-        case .diverged: divergence(of: position)?.fork.lsn
-        case .unknown: nil
-        }
-    }
-}

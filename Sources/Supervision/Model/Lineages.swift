@@ -78,6 +78,16 @@ extension ClusterDocument {
         return position.lsn <= left ? .ancestor : .diverged
     }
 
+    /// How far the WAL that ends at `position` agrees with the history. WAL past the fork, mostly a partial
+    /// record, never counted. Nil when the document does not know the timeline.
+    func historyHeld(by position: Position) -> LSN? {
+        switch standing(of: position) {
+        case .current, .ancestor: position.lsn
+        case .diverged: divergence(of: position)?.fork.lsn
+        case .unknown: nil
+        }
+    }
+
     /// Where the WAL that ends at `position` left the active lineages; nil when it did not, or when the
     /// document cannot trace it.
     ///

@@ -21,7 +21,7 @@ extension Rule {
 
 extension Node {
     /// After a cascade has ended the next one waits this long, so that a source that flaps is left alone.
-    private static let cascadeRest = Duration.seconds(10)
+    package static let cascadeRest = Duration.seconds(10)
 
     /// Notes at each step which members receive nothing from their source.
     mutating func watchCascades() {

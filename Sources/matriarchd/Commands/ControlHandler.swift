@@ -236,7 +236,9 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
-        if let json = try? JSON.bytes(of: event) { server?.send(id, data: json) }
+        do { try server?.send(id, data: JSON.bytes(of: event)) } catch {
+            Log.warning("an event can't be sent to a command", [("error", "\(error)")])
+        }
     }
 
     private func failover(_ call: ControlCall) {
