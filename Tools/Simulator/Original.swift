@@ -12,8 +12,7 @@ struct Original {
     init(_ machine: Machine) {
         generation = machine.generation
         until = machine.clock.moment(of: machine.guardian.deadline)
-        acknowledgesAlone =
-            machine.postgres.acknowledgesAlone || machine.postgres.server?.rule == PostgresModel.Standbys.none
+        acknowledgesAlone = machine.postgres.waitsForNoStandby
         standbys = machine.world.machines.filter { $0.postgres.server?.receiver?.source == machine.index }
             .map { ($0.index, $0.hardware.life) }
     }

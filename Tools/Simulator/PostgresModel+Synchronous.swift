@@ -15,6 +15,9 @@ extension PostgresModel {
     /// Commits of clients here are acknowledged at once.
     var acknowledgesAlone: Bool { isWritable && server?.isWaitPublished == false }
 
+    /// A commit here needs no standby, by the rule or because the rule is not in force yet.
+    var waitsForNoStandby: Bool { acknowledgesAlone || server?.rule == Standbys.none }
+
     /// Brings a rule into force in the running server, in each process in its own time.
     func reload(_ rule: Standbys) {
         guard let running = server, running.rule != rule else { return }

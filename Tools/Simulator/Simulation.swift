@@ -1,4 +1,5 @@
 import Consensus
+import Supervision
 
 /// One run of one seed: a swarm of troubles, then quiet, then everything must come right.
 public struct Simulation: Hashable, Sendable {
@@ -89,9 +90,10 @@ public struct Simulation: Hashable, Sendable {
             return world.fail("I29 liveness", "no client's write comes to an end")
         }
         // A standby that lags for a moment is counted again by a change, which may be under way just now.
-        // One that is about to stream from another standby is not, and its cascade begins within 10 s.
+        // One with `replicatefrom` stays uncounted until the leader's next change of the cascades.
         let cascades = options.tags.values.joined().contains { $0.hasPrefix("replicatefrom=") }
-        world.run(until: world.now + .seconds(cascades ? 15 : 5)) { Settled.complaint(in: world) == nil }
+        let wait = .seconds(5) + (cascades ? Node.cascadeRest : .zero)
+        world.run(until: world.now + wait) { Settled.complaint(in: world) == nil }
         if let complaint = Settled.complaint(in: world) {
             world.fail("I29 liveness", "not for long: \(complaint)")
         }

@@ -20,10 +20,11 @@ struct DurabilityChecker: Checker {
         forgetRolledBack(world)
         switch seen {
         case .acknowledged(let machine, let log):
+            let isGivenUp = givenUp.contains(log.branch) && machine.postgres.waitsForNoStandby
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
                 document.primary?.member == machine.id
-                    || document.durability.isQuorum && !givenUp.contains(log.branch)
+                    || document.durability.isQuorum && !isGivenUp
             else { return nil }
             while known.count <= log.branch { known.append(nil) }
             known[log.branch] = max(known[log.branch] ?? .zero, log.end)
