@@ -55,6 +55,7 @@ import Testing
                 ] {
                     #expect(try refusal(sound) == "none", "\(sound)")
                 }
+                let unknownCurve = a.postgres.version.major < 18 ? "secp384r" : "ssl_groups"
                 let faults = [
                     ("shared_buffers = much", "invalid value for parameter \"shared_buffers\""),
                     ("no such thing", "syntax error in file \"\(data)/postgresql.auto.conf\""),
@@ -62,7 +63,7 @@ import Testing
                     ("max_connections = 3", "must be less than"),
                     ("shared_preload_libraries = absent", "could not access file \"absent\""),
                     ("dynamic_library_path = '/opt'", "must contain $libdir"),
-                    ("ssl = on\nssl_ecdh_curve = secp384r", "secp384r"),
+                    ("ssl = on\nssl_ecdh_curve = secp384r", unknownCurve),
                     ("ssl = on\nssl_key_file = 'absent.key'", "\(data)/absent.key"),
                     ("logging_collector = on\nlog_directory = '/proc/absent'", "could not open log file"),
                     ("unix_socket_group = absent", "does not exist"),

@@ -161,6 +161,18 @@ extension RealPostgres {
             try cluster.until(.writable, within: Arena.timeout)
             try cluster.configureBackups(Cluster.noSchedule)
             try node.order("backup", "create")
+            // A restore has the primary end its segment. With recycled segments at hand that takes no room.
+            let session = try Session(node.database, within: .seconds(10))
+            let recycled = "select count(*) > 3 from pg_ls_waldir() where length(name) = 24 and name > "
+            try node.order("config", "set", "min_wal_size=160MB")
+            for _ in 0..<12 {
+                try session.run("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+            }
+            try cluster.until("Postgres has recycled its segments", within: Arena.timeout) {
+                try session.run("select pg_logical_emit_message(false, '', '')")
+                try session.run("checkpoint", within: Arena.timeout)
+                return try session.value(recycled + "pg_walfile_name(pg_current_wal_lsn())") == "t"
+            }
             let used = try Files.space(at: disk).used
             try Tool.run(["fallocate", "--length=\((770 << 20) - used)", disk + "/filler"])
             let restore = ["restore", "--latest", "--directory", disk + "/copy", "--port", "5999"]

@@ -65,7 +65,8 @@ extension RealPostgres {
                 try session.run("alter system set ssl_ecdh_curve = 'secp384r'")
                 _ = try primary.command("secret", "rotate", "--yes", within: .seconds(120))
                 let told = try primary.command("doctor").output
-                #expect(told.contains("still accepted") && told.contains("secp384r"), "\(told)")
+                let cause = try Arena.unknownCurve
+                #expect(told.contains("still accepted") && told.contains(cause), "\(told)")
                 let again = try ["--dry-run", "--yes"].map {
                     try primary.command("secret", "rotate", $0).error
                 }

@@ -17,10 +17,11 @@ extension RealPostgres {
         func refused() throws {
             try Arena.trial(on: try Arena.makeCluster(nodes: 2), once: .writable) { cluster, _ in
                 let node = try cluster.primary()
+                let curve = try PostgresInstallation.chosen().major < 18 ? "ssl_ecdh_curve" : "ssl_groups"
                 let old = ["ssl_min_protocol_version=TLSv1", "ssl_max_protocol_version=TLSv1.1"]
                 let cases: [([String], String)] = [
-                    (["ssl_ecdh_curve=secp384r"], "secp384r"),
-                    (["ssl_ecdh_curve=secp256k1"], "could connect with TLS"),
+                    (["\(curve)=secp384r"], try Arena.unknownCurve),
+                    (["\(curve)=secp256k1"], "could connect with TLS"),
                     (["ssl_ciphers=NOSUCH"], "cipher list"),
                     (["ssl_ciphers=AES256-SHA", "ssl_max_protocol_version=TLSv1.2"], "no shared cipher"),
                     (["ssl_max_protocol_version=TLSv1.1"], "protocol version"),
@@ -40,7 +41,7 @@ extension RealPostgres {
                 ]
                 for (words, said) in cases { try expectRefusal(["set"] + words, by: node, saying: said) }
                 try node.order(
-                    "config", "set", "ssl_ecdh_curve=secp384r1", "ssl_min_protocol_version=TLSv1.3")
+                    "config", "set", "\(curve)=secp384r1", "ssl_min_protocol_version=TLSv1.3")
 
                 // The member's own value would count again.
                 let file = node.dataDirectory + "/postgresql.conf"
@@ -52,7 +53,7 @@ extension RealPostgres {
                 try expectRefusal(["reset", "ssl_ciphers"], by: node, saying: "cipher list")
 
                 try node.order("config", "set", "tls=off")
-                try expectRefusal(["set", "ssl_ecdh_curve=secp384r"], by: node, saying: "secp384r")
+                try expectRefusal(["set", "\(curve)=secp384r"], by: node, saying: Arena.unknownCurve)
             }
         }
 

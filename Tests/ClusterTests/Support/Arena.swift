@@ -16,6 +16,11 @@ enum Arena {
     static let longLease: Duration = .seconds(6)
     static let timeout: Duration = .seconds(90)
 
+    /// What Postgres' error about `ssl_ecdh_curve = secp384r` names.
+    static var unknownCurve: String {
+        get throws { try PostgresInstallation.chosen().major < 18 ? "secp384r" : "ssl_groups" }
+    }
+
     /// Tests run one after the other and only they come here.
     nonisolated(unsafe) private static var clusters: [Mode: Cluster] = [:]
 
