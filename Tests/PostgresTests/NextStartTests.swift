@@ -33,12 +33,9 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 let data = a.postgres.dataDirectory
+                let outputs = ["-keyout", "server.key", "-out", "server.crt"]
                 let (exit, _, _) = try ChildProcess.run(
-                    "/usr/bin/openssl",
-                    [
-                        "req", "-x509", "-nodes", "-subj", "/CN=db", "-keyout", "server.key", "-out",
-                        "server.crt",
-                    ],
+                    "/usr/bin/openssl", ["req", "-x509", "-nodes", "-subj", "/CN=db"] + outputs,
                     workingDirectory: data, until: Deadline.after(.seconds(60)))
                 try #require(exit.isSuccess)
                 func refusal(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {

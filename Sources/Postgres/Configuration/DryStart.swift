@@ -166,18 +166,21 @@ struct DryStart {
 
     private var needsHugePages: Bool { OperatorTLS.isTrue(values["huge_pages"]) }
 
-    /// Has Postgres compute its shared memory, which it can from version 15 on.
+    /// Has Postgres compute its shared memory. Version 14 can't, so there the shared buffers alone count.
     private func lackOfMemory(in directory: String, _ settings: [(String, String)]) throws -> String? {
         let available = needsHugePages ? Self.hugeMegabytes : Self.megabytes(of: ["MemTotal:", "SwapTotal:"])
-        guard instance.version.major >= 15, let available else { return nil }
+        guard let available else { return nil }
+        let (name, unitsPerMegabyte) =
+            instance.version.major >= 15 ? ("shared_memory_size", 1) : ("shared_buffers", 128)
         let (exit, output, error) = try ChildProcess.run(
             instance.program("postgres"),
-            server.arguments(in: directory, settings) + ["-C", "shared_memory_size"],
+            server.arguments(in: directory, settings) + ["-C", name],
             environment: PrivateServer.environment, until: server.deadline)
-        guard exit.isSuccess, let needed = Int(output.filter { !$0.isWhitespace }) else {
+        guard exit.isSuccess, let units = Int(output.filter { !$0.isWhitespace }) else {
             if Deadline.isPast(server.deadline) { throw PostgresError(.timedOut, "the trial server") }
             return Self.reason(in: error)
         }
+        let needed = units / unitsPerMegabyte
         guard needed > available else { return nil }
         return "Postgres would need \(needed) MB of shared memory, and this machine has \(available) MB of "
             + (needsHugePages ? "huge pages: raise vm.nr_hugepages" : "memory and swap: lower shared_buffers")

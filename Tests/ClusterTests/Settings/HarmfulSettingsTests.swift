@@ -17,7 +17,8 @@ extension RealPostgres {
         func refused() throws {
             try Arena.trial(on: try Arena.makeCluster(nodes: 2), once: .writable) { cluster, _ in
                 let node = try cluster.primary()
-                let curve = try PostgresInstallation.chosen().major < 18 ? "ssl_ecdh_curve" : "ssl_groups"
+                let major = try PostgresInstallation.chosen().major
+                let curve = major < 18 ? "ssl_ecdh_curve" : "ssl_groups"
                 let old = ["ssl_min_protocol_version=TLSv1", "ssl_max_protocol_version=TLSv1.1"]
                 let cases: [([String], String)] = [
                     (["\(curve)=secp384r"], try Arena.unknownCurve),
@@ -33,7 +34,7 @@ extension RealPostgres {
                     (["local_preload_libraries=auto_explain"], "plugins/auto_explain"),
                     (["dynamic_library_path=/opt"], "must contain $libdir"),
                     (["jit_provider=plpgsql"], "is no JIT provider"),
-                    (["archive_library=auto_explain"], "is no archive module"),
+                    (["archive_library=auto_explain"], major < 15 ? "unrecognized" : "is no archive module"),
                     (["huge_pages=on", "shared_buffers=4000GB"], "shared memory"),
                     (["shared_buffers=4000GB"], "shared memory"),
                     (["logging_collector=on", "log_directory=/proc/absent"], "could not open log file"),
