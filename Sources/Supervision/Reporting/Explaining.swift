@@ -46,7 +46,9 @@ extension Node {
                 ? "it is the only voter"
                 : "a majority of the voters (\(voters)) renews its lease\(left)")
         reasons.append("no other member may lead before that lease expires")
-        return reasons
+        let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
+        // A fault that bars clients is a blockage.
+        return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
     }
 
     private func candidate(_ member: Member, _ document: ClusterDocument) -> Explanation.Candidate {
@@ -59,7 +61,7 @@ extension Node {
             line.reasons = [isPrimary ? "it leads" : merits(of: member, report)]
         }
         guard member.id == me || isReachable(member.id), let report else { return line }
-        line.reasons += (report.notReady ?? []).map { "it is not ready: \($0.reason); \($0.remedy)" }
+        line.reasons += (report.notReady ?? []).map(\.explained)
         line.rule = report.rule
         line.ruleWhy = Rule.all.first { $0.name == report.rule }?.why
         line.waitsFor = report.reason
@@ -211,6 +213,10 @@ extension Node {
     private static func either(_ members: [MemberID]) -> String {
         members.map(\.name).joined(separator: " or ")
     }
+}
+
+extension ReadinessFault {
+    fileprivate var explained: String { "it is not ready: \(reason); \(remedy)" }
 }
 
 extension Durability {
