@@ -114,22 +114,43 @@ extension RealPostgres {
             #expect(check.status == 1 && check.error.contains("postgresql.auto.conf"), "\(check)")
         }
 
-        /// The passphrase is withheld from a trial server, which its directory tells from the real one.
-        @Test("An error that only a trial server has is no fault", .requiresTools("openssl"))
-        func disprovedRefusal() throws {
-            let cluster = try Arena.makeCluster(nodes: 1, settings: ["tls": "off"])
-            try cluster.start()
-            let node = try cluster.primary()
+        /// Gives Postgres a key whose passphrase, `word`, is what the command prints.
+        private func encryptKey(of node: ClusterNode, in cluster: Cluster, command: String) throws {
             let (key, certificate) = (node.dataDirectory + "/server.key", node.dataDirectory + "/server.crt")
             try Tool.run(
                 cluster.machine.asPostgres + [
                     "openssl", "req", "-x509", "-subj", "/CN=db", "-passout", "pass:word",
                 ]
                     + ["-keyout", key, "-out", certificate])
-            let command = "readlink /proc/$PPID/cwd | grep -q trial || echo word"
             try node.rewrite("postgresql.auto.conf") {
                 $0 + "ssl = on\nssl_passphrase_command = '\(command)'\n"
             }
+        }
+
+        /// The passphrase command makes the edit, so that it falls into a trial.
+        @Test("An edit during a trial is not excused by the start before it", .requiresTools("openssl"))
+        func editDuringTrial() throws {
+            let cluster = try Arena.makeCluster(nodes: 1, settings: ["tls": "off"])
+            try cluster.start()
+            let node = try cluster.primary()
+            let edit = "echo work_mem = much >> postgresql.auto.conf"
+            try encryptKey(of: node, in: cluster, command: "if rm edit; then \(edit); else echo word; fi")
+            try node.order("restart")
+            try cluster.untilCheckPasses()
+            try cluster.machine.write("", to: node.dataDirectory + "/edit")
+            _ = try node.command("checks", "--now")
+            try cluster.until(.notReady(node, by: "start"))
+            try node.expectEverywhere("work_mem", of: node)
+        }
+
+        /// The passphrase is withheld from a trial server, which its directory tells from the real one.
+        @Test("An error that only a trial server has is no fault", .requiresTools("openssl"))
+        func disprovedRefusal() throws {
+            let cluster = try Arena.makeCluster(nodes: 1, settings: ["tls": "off"])
+            try cluster.start()
+            let node = try cluster.primary()
+            try encryptKey(
+                of: node, in: cluster, command: "readlink /proc/$PPID/cwd | grep -q trial || echo word")
             try cluster.until(.notReady(node, by: "start"))
             try node.order("restart")
             try cluster.untilCheckPasses()

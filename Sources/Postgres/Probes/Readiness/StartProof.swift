@@ -74,8 +74,9 @@ struct StartProof {
                 < Self.freshness.nanoseconds
         else { return false }
         let rules = [AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
-        return stamps.allSatisfy { path, stamp in
-            rules.contains(path) || stamp.map { $0.changed <= start.changed } ?? false
+        // Stamped anew: the trial may have read an edit that came after the stamps were taken.
+        return stamps.keys.allSatisfy { path in
+            rules.contains(path) || Files.stamp(path).map { $0.changed <= start.changed } ?? false
         }
     }
 
