@@ -108,17 +108,16 @@ extension RealPostgres {
             try session.run("checkpoint", within: long)
         }
 
-        /// Of the agent, and of the backends that answer it.
+        /// Of the agent, and of its Postgres, where backends come and go.
         private func printIdleCost(of node: ClusterNode) throws {
-            let backends = node.processes.filter {
-                Processes.arguments($0.pid).joined().contains("matriarch_admin")
-            }
-            let kept = backends.filter(Processes.isAlive)
-            let costs = try Footprint.measure([node.process(.agent)] + kept, over: .seconds(30))
+            let (postmaster, span) = (try node.process(.postmaster), Duration.seconds(30))
+            let before = try Footprint.familySeconds(postmaster)
+            let agent = try Footprint.measure([node.process(.agent)], over: span)[0]
+            let postgres = (try Footprint.familySeconds(postmaster) - before) / span.seconds
             let percent = { (share: Double) in (share * 100).rounded(toPlaces: 1) }
             print(
-                "agent: \(percent(costs[0].cpuShare)) % of a core, \(costs[0].proportionalBytes >> 20) MB; "
-                    + "its backends: \(percent(Footprint.sum(Array(costs.dropFirst())).cpuShare)) %; "
+                "agent: \(percent(agent.cpuShare)) % of a core, \(agent.proportionalBytes >> 20) MB; "
+                    + "its Postgres: \(percent(postgres)) %; "
                     + "/metrics: \(try metrics(of: node, "wc -c") >> 10) kB")
         }
     }
