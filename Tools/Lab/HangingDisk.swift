@@ -81,11 +81,16 @@ public struct HangingDisk: Sendable {
         }
     }
 
-    /// Leaves so much room and takes the rest; `makeRoom` gives it back.
+    /// Leaves at most so much room and takes the rest; `makeRoom` gives it back.
     public func fill(leaving kilobytes: Int) throws {
         let free = try Files.freeBytes(at: path) >> 10
         let taken = max(0, Int(free) - kilobytes)
-        try Tool.run(["fallocate", "-l", "\(taken)K", filler])
+        let outcome = try Tool.attempt(
+            ["fallocate", "-l", "\(taken)K", filler], environment: ["LC_ALL": "C"])
+        // The node's own writes may take room meanwhile; the filler then keeps all that it got.
+        guard outcome.status == 0 || outcome.error.contains("No space left on device") else {
+            throw LabError("\(path) can't be filled: \(outcome.error)")
+        }
     }
 
     public func makeRoom() throws { try FileManager.default.removeItem(atPath: filler) }
