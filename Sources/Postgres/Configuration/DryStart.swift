@@ -170,6 +170,7 @@ struct DryStart {
     private func lackOfMemory(in directory: String, _ settings: [(String, String)]) throws -> String? {
         let available = needsHugePages ? Self.hugeMegabytes : Self.megabytes(of: ["MemTotal:", "SwapTotal:"])
         guard let available else { return nil }
+        // Postgres prints `shared_buffers` in blocks of 8 kB.
         let (name, unitsPerMegabyte) =
             instance.version.major >= 15 ? ("shared_memory_size", 1) : ("shared_buffers", 128)
         let (exit, output, error) = try ChildProcess.run(
