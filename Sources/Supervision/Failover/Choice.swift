@@ -19,12 +19,21 @@ extension Node {
         }
     }
 
-    /// Chooses by the rules. Where they would wait, an operator's pending override applies
+    /// Chooses by the rules. Where they hold the promotion back, an operator's pending override applies
     /// (protocol: Overrides).
     func chooseFreshest() -> Choice {
         let choice = choose(with: nil)
-        guard case .wait = choice, let override = document?.pendingOverride else { return choice }
+        guard holdsBack(choice), let override = document?.pendingOverride else { return choice }
         return choose(with: override)
+    }
+
+    /// Whether the choice may stay as it is for good: it waits, or repeats a pull that has not succeeded.
+    func holdsBack(_ choice: Choice) -> Bool {
+        switch choice {
+        case .wait: true
+        case .pull: leadership?.promotion.hasRepeatedPull == true
+        case .promote: false
+        }
     }
 
     func choose(with override: Override?) -> Choice {
@@ -52,7 +61,14 @@ extension Node {
         if !isBound, let reason = mustWait(for: best.position, document, promotion, since, override) {
             return .wait(reason)
         }
-        let fuller = fullest(positions, beyond: eligible.position, document, promotion, isBound: isBound)
+        let lag = isBound || override != nil ? nil : lagsTooMuch(eligible, best.position, document, promotion)
+        // The successor fetches WAL that brings it within the allowed lag, however many pulls that takes.
+        let canCatchUp =
+            lag != nil && lagsTooMuch(best, best.position, document, promotion) == nil
+            && !document.isUnopenedTip(best.position, of: best.member)
+        let fuller =
+            canCatchUp
+            ? best : fullest(positions, beyond: eligible.position, document, promotion, isBound: isBound)
         if let fuller, document.isUnopenedTip(fuller.position, of: fuller.member) {
             // Only the member that began to open a timeline may continue from it.
             if isBound {
@@ -62,9 +78,7 @@ extension Node {
         } else if let fuller, eligible.member == me {
             return .pull(from: fuller.member, fuller.position)
         }
-        if !isBound, override == nil, let reason = lagsTooMuch(eligible, best.position, document, promotion) {
-            return .wait(reason)
-        }
+        if let lag, !canCatchUp { return .wait(lag) }
         if isPaused, eligible.member != me {
             return .wait("\(eligible.member) would lead, but while paused only the last primary may")
         }

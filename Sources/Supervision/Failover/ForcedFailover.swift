@@ -70,7 +70,7 @@ extension Node {
         }
         let loss = knownLoss(document)
         let lines =
-            loss + ["\(target) is promoted with all the WAL that the reachable members have"]
+            loss + ["\(target) is promoted with all the WAL that it can fetch from the reachable members"]
         guard consent != nil else { return CommandAnswer(verdict: .accepted, lines: lines, target: target) }
         var next = document
         next.overrides.append(override)
@@ -105,7 +105,7 @@ extension Node {
             let reason = decision.reason ?? "\(me) leads and is at rule \(decision.rule)"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
-        guard case .wait = chooseFreshest() else {
+        guard holdsBack(chooseFreshest()) else {
             return .tryAgain("an automatic failover is under way")
         }
         return nil
@@ -131,7 +131,11 @@ extension Node {
         let away = document.members.map(\.id).filter { member in
             document.member(member)?.kind == .data && !here.contains { $0.0 == member }
         }
-        return lossText(held: best, known: known, away: away, document)
+        // WAL that this leader has asked for in vain is lost like that of a member which is away.
+        let held = document.freshest(of: here.filter { !promotion.pulled.contains($0.0) }) ?? best
+        let unfetched = here.filter { document.isFresher($0.1, than: held.position) }
+        return lossText(held: held, known: known, away: away, document)
+            + unfetched.map { "\($0.0) has WAL up to \($0.1), which \(me) could not fetch" }
     }
 
     /// The lines that show the operator the loss beforehand. The override keeps them.

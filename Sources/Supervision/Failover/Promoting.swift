@@ -110,7 +110,10 @@ extension Rule {
             switch node.chooseFreshest() {
             case .wait(let reason): return .wait(reason)
             case .pull(let member, let position):
-                return .wait("fetching WAL from \(member) up to \(position)")
+                let hint =
+                    node.leadership?.promotion.hasRepeatedPull == true
+                    ? ", which has not succeeded so far; \(Node.wayOut)" : ""
+                return .wait("fetching WAL from \(member) up to \(position)\(hint)")
             case .promote: return .wait(nil)
             }
         })

@@ -19,6 +19,8 @@ struct Promotion: Sendable {
     private(set) var pull: Pull?
     /// The members from which a pull was begun.
     private(set) var pulled: [MemberID] = []
+    /// Whether a member had to be asked for its WAL a second time.
+    private(set) var hasRepeatedPull = false
     /// When this term's timeline was reserved. The promotion must be over within a timeout from then.
     private(set) var reservedAt: Instant?
     /// Where Postgres says that its new timeline begins.
@@ -73,7 +75,7 @@ struct Promotion: Sendable {
 
     mutating func beginPull(from member: MemberID, upTo position: Position, at now: Instant) {
         pull = Pull(from: member, position: position, since: now)
-        pulled.append(member)
+        if pulled.contains(member) { hasRepeatedPull = true } else { pulled.append(member) }
     }
 
     mutating func pullFailed() { pull = nil }
@@ -88,7 +90,7 @@ struct Promotion: Sendable {
     mutating func failed() { hasFailed = true }
 
     func checkInvariants() {
-        invariant(pull == nil || pulled.last == pull?.from, "a pull runs that is not on record")
+        invariant(pull.map { pulled.contains($0.from) } ?? true, "a pull runs that is not on record")
         invariant(pulled.isEmpty || majorityFrozenAt != nil, "WAL was pulled before a majority was frozen")
     }
 }
