@@ -99,6 +99,23 @@ import Testing
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
+    /// The leader's estimate of the round trip rises slowly, so it accepts the request.
+    @Test func noVoteGoesOverALinkThatHasJustBecomeTooSlow() throws {
+        let cluster = Cluster(6, lease: .seconds(1)) { options in
+            (options.elsewhere, options.synchronousMode) = (3, .quorum)
+            options.weather.distance = .milliseconds(25)
+        }
+        #expect(cluster.run(within: .seconds(90)) { $0.isWhole } != nil, "\(cluster.complaint ?? "")")
+        let (primary, term) = (try #require(cluster.primary), cluster.highestTerm)
+        cluster.world.network.weather.distance = .milliseconds(230)
+        cluster.moveLeadership(to: "north", at: primary)
+        #expect(cluster.run(within: .seconds(5)) { $0.document?.switchover != nil } != nil)
+        cluster.run(for: .seconds(60))
+        #expect(cluster.primary == primary && cluster.highestTerm == term, "\(cluster.traceTail)")
+        #expect(cluster.document?.switchover == nil && cluster.document?.loan == nil)
+        #expect(cluster.violation == nil)
+    }
+
     @Test(arguments: [0.2, 0.8])
     func aFarRegionThatLosesMessagesCostsNothing(_ share: Double) throws {
         let cluster = whole()

@@ -53,10 +53,12 @@ extension Node {
     }
 
     /// The member acknowledged a round sent within two heartbeats plus the round trip. While the voters are
-    /// joint, and afterwards, its promise may be the only one that counts.
+    /// joint, and afterwards, its promise may be the only one that counts. So a round trip counts only as far
+    /// as the lease allows: over a slower link no member could keep a lease or win an election.
     fileprivate func hasJustPromised(_ member: MemberID) -> Bool {
         guard let sent = raft.promised(by: member) else { return false }
-        return now - sent <= raft.timings.heartbeat * 2 + (raft.roundTrip(to: member) ?? .zero)
+        let roundTrip = min(raft.roundTrip(to: member) ?? .zero, raft.timings.roundTripBudget)
+        return now - sent <= raft.timings.heartbeat * 2 + roundTrip
     }
 
     /// The voters with `target` in place of one of them; nil when `target` votes already.
