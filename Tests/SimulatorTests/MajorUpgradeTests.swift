@@ -75,6 +75,23 @@ import Testing
         #expect(cluster.clones == clones + 1)
     }
 
+    /// Its own reports still arrive, so it does not count as silent.
+    @Test func aStandbyThatDoesNotHearTheLeaderHoldsNoClientForLong() throws {
+        let cluster = whole(5)
+        let deaf = try #require(cluster.world.machines.first { $0.id != cluster.primary })
+        try ask(Self.begin, cluster, until: .converting)
+        for other in cluster.world.machines where other.id != deaf.id {
+            cluster.world.network.cut(other.index, deaf.index)
+        }
+        let end = cluster.run(within: .seconds(30)) { $0.document?.upgrade?.phase == .abandoned }
+        try #require(end != nil, "\(cluster.document?.upgrade?.summary ?? "")")
+        #expect(cluster.document?.upgrade?.failure == "\(deaf.id) does not receive the leader's messages")
+        try untilWritten(cluster)
+        cluster.heal()
+        expectEnd(cluster, on: 15)
+        #expect(cluster.lostWrites == 0)
+    }
+
     @Test func theNewVersionFailsOverWithoutTheReserveAndRollsBackToIt() throws {
         let cluster = whole()
         let system = cluster.document?.systemIdentifier

@@ -143,6 +143,10 @@ extension Node {
                 ? nil : standbysBehindStop.first.map { "\($0) lacks the last WAL" }
         case .relinking where now - upgrading.since >= Node.relinkTimeout:
             return standbysToRelink.first.map { "\($0) has not relinked in time" }
+        case .relinking where now - upgrading.since >= upgradeTimeout && raft.canPropose:
+            // A standby may be heard and yet hear nothing, as after a change of its address.
+            let deaf = standbysToRelink.first { !raft.holdsNewest($0) }
+            return deaf.map { "\($0) does not receive the leader's messages" }
         default: return nil
         }
     }
