@@ -331,32 +331,6 @@ extension Stage {
 
     // MARK: the others
 
-    /// A leader's append; with changes to the document it carries a new entry, committed unless
-    /// `uncommitted`.
-    private func hear(_ command: ScriptCommand) throws {
-        let words = Words(command)
-        let from = MemberID(command.bare.first ?? "")
-        let known = node?.hard.accepted?.document ?? document
-        let isNews = command.words.contains { Words.changesDocument($0) } || node?.document == nil
-        var entry: Entry<ClusterDocument>?
-        if isNews {
-            let changed = try words.document(known)
-            document = changed
-            let version = Version(term: term(command), index: (node?.hard.acceptedVersion.index ?? 0) + 1)
-            entry = Entry(version: version, document: changed)
-        }
-        var word = LeaderWord(
-            from: from, term: term(command), opened: command.has("opened"), isOpening: command.has("opening"),
-            position: try command["at"].map(words.position),
-            lacksCheckpoint: command.has("no-checkpoint"), copiers: words.names("copiers"),
-            slots: try words.slots(), slotLoader: command["loader"].map { MemberID($0) }, repeatAt: now)
-        word.restarter = command["restarter"].map { MemberID($0) }
-        word.archive = try command["archived"].map { ArchiveNews(upTo: try words.position($0)) }
-        let version = entry?.version ?? node?.hard.acceptedVersion ?? .none
-        say(word, version: version, entry: entry, final: nil, isCommitted: !command.has("uncommitted"))
-        feed(.tick)
-    }
-
     private func changePeer(_ command: ScriptCommand) throws {
         for name in (command.bare.first ?? "").split(separator: ",") {
             let member = MemberID(String(name))

@@ -66,7 +66,9 @@ extension Node {
     /// and sessions stay for one more, unless another member leads.
     private func routeElsewhere() -> Route {
         guard let heard = peers.openBeacon, let primary = heard.beacon.primary, primary.member != me,
-            let target = document?.member(primary.member)
+            let target = document?.member(primary.member),
+            // What a primary of an earlier generation acknowledges is lost.
+            Generation(of: heard.beacon.term) == Generation(of: raft.term)
         else { return .hold(reason: "no primary is known") }
         let lease = raft.timings.lease
         let epoch = document?.lineage(primary.timeline)?.epoch ?? primary.epoch
