@@ -24,6 +24,8 @@ extension Node {
     func chooseFreshest() -> Choice {
         let choice = choose(with: nil)
         guard holdsBack(choice), let override = document?.pendingOverride else { return choice }
+        // Consent to another loss does not cover WAL that is still being fetched.
+        if case .pull = choice, leadership?.promotion.isPullGivenUp != true { return choice }
         return choose(with: override)
     }
 

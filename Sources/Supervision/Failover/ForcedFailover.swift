@@ -72,6 +72,7 @@ extension Node {
         let lines =
             loss + ["\(target) is promoted with all the WAL that it can fetch from the reachable members"]
         guard consent != nil else { return CommandAnswer(verdict: .accepted, lines: lines, target: target) }
+        if case .pull = choose(with: nil) { leadership?.promotion.giveUpPull() }
         var next = document
         next.overrides.append(override)
         next.overrides[next.overrides.count - 1].target = target

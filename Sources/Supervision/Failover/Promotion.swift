@@ -21,6 +21,8 @@ struct Promotion: Sendable {
     private(set) var pulled: [MemberID] = []
     /// Whether a member had to be asked for its WAL a second time.
     private(set) var hasRepeatedPull = false
+    /// Whether an operator has consented to losing the WAL that the pulls have not brought.
+    private(set) var isPullGivenUp = false
     /// When this term's timeline was reserved. The promotion must be over within a timeout from then.
     private(set) var reservedAt: Instant?
     /// Where Postgres says that its new timeline begins.
@@ -79,6 +81,7 @@ struct Promotion: Sendable {
     }
 
     mutating func pullFailed() { pull = nil }
+    mutating func giveUpPull() { isPullGivenUp = true }
 
     mutating func committed(_ document: ClusterDocument, at now: Instant) {
         guard let lineage = document.currentLineage, lineage.epoch == term else { return }
