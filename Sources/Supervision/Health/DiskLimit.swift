@@ -18,7 +18,8 @@ extension Rule {
         why: "A disk is filling: the agent frees what it can do without, and finds what grows.",
         applies: { node in
             node.space.isRoundDue(at: node.now) && node.jobs.checkpoint == nil
-                && (node.isOpen || node.isStreaming) && node.document?.switchover == nil
+                && (node.isOpen || node.isStreaming || node.isStandbyOutOfRoom)
+                && node.document?.switchover == nil
         },
         action: { node in
             let applied = node.postgres.applied
@@ -28,7 +29,7 @@ extension Rule {
                     RoomPlan(
                         path: node.health.report?.disk?.path ?? "",
                         isDataValid: node.store.data.state == .valid,
-                        checkpoints: applied?.savesSpace == true && node.space.isCheckpointDue(at: node.now),
+                        checkpoints: node.forcesCheckpointForRoom,
                         onlyWriter: isBarred ? applied?.credentials.operatorRole : nil)))
         })
 
@@ -91,6 +92,15 @@ extension Node {
         let fullest = near.count < 2 ? own : near.reduce(own) { $1.margin < $0.margin ? $1 : $0 }
         if let known = document.fullDisk { return fullest.margin >= Node.writableMargin ? nil : known }
         return fullest.margin <= 0 ? fullest.disk : nil
+    }
+
+    /// Such a standby may not lead, so it must free its WAL even when no primary is left to stream from.
+    fileprivate var isStandbyOutOfRoom: Bool { postgres.state == .standby && lacksWALSpace }
+
+    /// A primary's checkpoint makes it log whole pages again. A standby's restartpoint costs no WAL.
+    fileprivate var forcesCheckpointForRoom: Bool {
+        guard isOpen else { return true }
+        return postgres.applied?.savesSpace == true && space.isCheckpointDue(at: now)
     }
 
     mutating func watchDiskSpace() { space.observe(margin: ownFullness?.margin) }
