@@ -17,6 +17,8 @@ import Testing
         #expect(names.map { small[$0] } == ["32MB", "2MB", "102MB", "0"])
         #expect(names.map { large[$0] } == ["16384MB", "64MB", "16384MB", "4"])
         #expect(values(65536, 16, 100_000, saving: true)["max_wal_size"] == "2000MB")
+        #expect(
+            [false, true].map { values(65536, 16, 100_000, saving: $0)["wal_compression"] } == [nil, "on"])
     }
 
     @Test func whatStandbysMustAgreeOnDoesNot() {

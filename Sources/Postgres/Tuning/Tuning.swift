@@ -33,7 +33,9 @@ struct Tuning {
     private var walValues: [(name: String, value: String)] {
         let useful = Self.bounded(machine.memoryMegabytes / 4, 1024, 16384)
         let most = Self.bounded(machine.diskMegabytes / (savesSpace ? 50 : 10), 64, useful)
+        // The first read of new rows logs their pages, which could fill a disk that is just below its limit.
         return [("max_wal_size", "\(most)MB"), ("min_wal_size", "\(Self.bounded(most / 8, 32, 1024))MB")]
+            + (savesSpace ? [("wal_compression", "on")] : [])
     }
 
     private var workerValues: [(name: String, value: String)] {

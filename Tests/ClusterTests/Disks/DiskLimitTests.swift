@@ -33,6 +33,19 @@ extension RealPostgres {
             Issue.record("writes came back each time")
         }
 
+        /// Members differ by the WAL that they keep, and a primary with more room rightly lets writes in.
+        private func levelDisks(of cluster: Cluster, refusing endpoint: Endpoint) throws {
+            let primary = try cluster.primary()
+            for node in [primary, primary] + cluster.others(than: primary) {
+                try Session(node.database, within: .seconds(10)).run("checkpoint", within: Arena.timeout)
+            }
+            for disk in cluster.nodes.map({ $0.directory + "/disk" }) {
+                let spare = Int(try Files.freeBytes(at: disk)) - (63 << 20)
+                if spare > 0 { try Tool.run(["fallocate", "--length=\(spare)", disk + "/filler"]) }
+            }
+            try cluster.until("writes are refused") { refusal(at: endpoint)?.contains(Self.refusal) == true }
+        }
+
         @Test(
             "pgbench fills all disks: writes stop, reads and a failover go on, and a drop brings writes back")
         func allFillTogether() throws {
@@ -65,6 +78,7 @@ extension RealPostgres {
             #expect(try survivor.order("status").output.contains("Read-only: a disk of"))
             try cluster.until("the open transaction is ended") { (try? begun.run("select 1")) == nil }
 
+            try levelDisks(of: cluster, refusing: application)
             try first.losePower()
             try cluster.until(.primary(isNot: first.name), seenBy: [survivor], within: Arena.timeout)
             #expect(refusal(at: application)?.contains(Self.refusal) == true)
