@@ -64,10 +64,8 @@ extension Rule {
                 && node.startObstacle != nil
         },
         action: { node in
-            let advice =
-                ". Enlarge the disk, or drop data on the primary: this member is then cloned again by itself"
             let isFull = node.hasFullDisk && node.storageHang == nil && !node.isPrimaryOnRecord
-            return .wait(node.startObstacle.map { isFull ? $0 + advice : $0 })
+            return .wait(node.startObstacle.map { isFull ? $0 + Node.fullDiskAdvice : $0 })
         })
 }
 

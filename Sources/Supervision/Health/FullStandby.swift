@@ -1,7 +1,7 @@
 import Consensus
 
-// A standby that has stopped on a full disk can't replay the `truncate` or `drop` that has made room on the
-// primary, so it is cloned again (protocol: A disk that fills).
+// A standby that has stopped on a full disk, or receives nothing there, can't replay the `truncate` or `drop`
+// that has made room on the primary, so it is cloned again (protocol: A disk that fills).
 
 /// What a member remembers of a disk on which its Postgres can't run.
 struct FullStandby: Sendable {
@@ -42,7 +42,7 @@ extension Rule {
     static let weighClone = Rule(
         name: "weigh-clone", why: "A standby on a full disk finds out whether the primary's data would fit.",
         applies: { node in
-            node.isStoppedOnFullDisk && node.space.full.isQuestionDue(at: node.now)
+            node.isStuckOnFullDisk && node.space.full.isQuestionDue(at: node.now)
                 && node.jobs.checkpoint == nil
         },
         action: { node in
@@ -54,16 +54,20 @@ extension Rule {
 }
 
 extension Node {
+    static let fullDiskAdvice =
+        ". Enlarge the disk, or drop data on the primary: this member is then cloned again by itself"
+
     /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
     var hasFullDisk: Bool {
         guard let report = health.report, let disk = report.disk else { return false }
         return disk.freeBytes < report.walSegmentBytes * HealthReport.leastSegments
     }
 
-    fileprivate var isStoppedOnFullDisk: Bool {
-        hasFullDisk && postgres.state == .stopped && hasUsableData && !isLeader && !isPrimaryOnRecord
+    fileprivate var isStuckOnFullDisk: Bool {
+        hasFullDisk && (postgres.state == .stopped || health.isCutOff && !isStreaming) && hasUsableData
+            && !isLeader && !isPrimaryOnRecord
             && hasOpenLineage && isSourceReachable && !isHeldFrozen && !isPaused && !isReserve
     }
 
-    var asksToCloneForRoom: Bool { space.full.fitsClone && isStoppedOnFullDisk }
+    var asksToCloneForRoom: Bool { space.full.fitsClone && isStuckOnFullDisk }
 }

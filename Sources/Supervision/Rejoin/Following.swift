@@ -122,7 +122,10 @@ extension Rule {
         name: "standby", why: "This member is a standby and follows the primary.",
         applies: { _ in true },
         action: { node in
-            if node.postgres.report?.streaming != true { return .wait("not streaming yet") }
+            if node.postgres.report?.streaming != true {
+                return .wait(
+                    node.hasFullDisk ? "its disk is full" + Node.fullDiskAdvice : "not streaming yet")
+            }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)
         })
 }

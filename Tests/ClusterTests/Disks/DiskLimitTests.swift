@@ -1,3 +1,4 @@
+import Glibc
 import Lab
 import Platform
 import TestSupport
@@ -128,14 +129,52 @@ extension RealPostgres {
             try cluster.until("\(standby.name) has stopped, and says what to do", within: Arena.timeout) {
                 try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
             }
-            // The disk has the others' size again, and is full of this member's own WAL.
+            // The disk has the others' size again, and is full of this member's own WAL. Its agent must not
+            // see the room in between.
+            try standby.signal(SIGSTOP, .agent)
             try Tool.run(["mount", "-o", "remount,size=700m", disk])
-            let filler = disk + "/data/pg_wal/00000001000000FF00000001"
-            #expect(try Tool.attempt(["dd", "if=/dev/zero", "of=\(filler)", "bs=1M"]).status != 0)
+            try fillWithWAL(standby)
+            try standby.signal(SIGCONT, .agent)
             try session.run("truncate bulk; create table after as select 1 as one")
-            try cluster.until(cluster.isWhole, within: .seconds(180))
-            #expect(standby.log().contains("too full to replay WAL"))
-            #expect(try standby.value("select one from after") == "1")
+            try awaitClone(of: standby, in: cluster)
+        }
+
+        @Test("A standby that runs on a full disk, and can receive nothing there, comes back too")
+        func runningStandbyFills() throws {
+            let cluster = try Arena.makeCluster()
+            defer { _ = try? cluster.destroy() }
+            try cluster.putDataOnSmallDisks()
+            try cluster.start()
+            try cluster.until(.counted(2), within: Arena.timeout)
+            let primary = try cluster.primary()
+            let standby = cluster.others(than: primary)[0]
+            let postmaster = try standby.process(.postmaster)
+            // Replay goes on in what is left, but no segment fits there.
+            try fillWithWAL(standby, leaving: 8)
+            let session = try Session(primary.entrance, within: .seconds(10))
+            for _ in 0..<4 {
+                try session.run("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+            }
+            try session.run("create table after as select 1 as one")
+            try cluster.until("\(standby.name) says what to do", within: Arena.timeout) {
+                try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
+            }
+            #expect(Processes.isAlive(postmaster))
+            try awaitClone(of: standby, in: cluster)
+        }
+
+        private func fillWithWAL(_ node: ClusterNode, leaving megabytes: Int = 1) throws {
+            let filler = node.directory + "/disk/data/pg_wal/00000001000000FF00000001"
+            let free = Int(try Files.freeBytes(at: node.directory + "/disk"))
+            try Tool.run(["fallocate", "--length=\(free - (megabytes << 20))", filler])
+        }
+
+        private func awaitClone(of standby: ClusterNode, in cluster: Cluster) throws {
+            try cluster.until("\(standby.name) is cloned and has the new table", within: .seconds(180)) {
+                standby.log().contains("too full to replay WAL")
+                    && (try? standby.value("select one from after")) == "1"
+            }
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
         }
 
         @Test("After a load at full speed on equal disks, a truncate brings all members back")
