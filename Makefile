@@ -4,6 +4,7 @@
 BIN   := .build/release
 TIERS := /usr/bin/python3 -B scripts/tiers
 SEEDS ?= 1..1000
+AGAINST ?= $(shell cd scripts/tiers && /usr/bin/python3 -B -c 'import plan; print(plan.RELEASE)')
 
 .PHONY: help deps postgres build demo-programs deb reproducible demo demo-regions check test test-long lint simulate \
 	nemesis soak jepsen fuzz sanitize versions same mutants bench compare docs clean
@@ -85,8 +86,9 @@ same:                ## a refactoring decides as before: RECORD=1 first, on the 
 mutants:             ## which mistakes in the deciding code nobody notices; ONLY='vote|lease': those with such a word
 	swift scripts/mutants.swift '$(ONLY)'
 
-bench: build postgres ## time without writes for each kind of loss, beside the raw floor; memory and CPU when idle
-	$(BIN)/matriarch-lab bench
+bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idle cost beside the last release, or AGAINST=COMMIT
+	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
+	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 
 compare: build       ## the same faults for Matriarch and its peers, as root; hours, or a part: ONLY=patroni FAULT=boot LOAD=idle
 	@scripts/dependencies compare

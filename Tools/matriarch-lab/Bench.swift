@@ -20,8 +20,11 @@ struct Bench {
 
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
-        case commits, proxy, addresses, returns, checks, moves, faults, switchover, boot, rejoin, idle
-        case copies, tls, backups, archive, moving, tuning, upgrade
+        case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
+        case warmth, copies, tls, backups, archive, moving, tuning, upgrade
+
+        /// No release may be slower in these than the one before: `--only-releases`.
+        static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
     }
 
     private var runs = 3
@@ -33,15 +36,24 @@ struct Bench {
     /// Only those faults that have it in their name.
     private var wanted = ""
     private var proxy = ProxyBench()
+    private var builds = Builds()
     /// All when nil.
-    private var only: Part?
+    private var only: [Part]?
     private static let timeout: Duration = .seconds(90)
 
     init(_ words: [String]) throws {
         var rest = words[...]
         while let word = rest.popFirst() {
             if word.hasPrefix("--only-"), let part = Part(rawValue: String(word.dropFirst(7))) {
-                only = part
+                only = [part]
+                continue
+            }
+            if word == "--only-releases" {
+                only = Part.besideReleases
+                continue
+            }
+            if word == "--against", let directory = rest.popFirst() {
+                try builds.add(releaseIn: directory)
                 continue
             }
             if word == "--fault", let part = rest.popFirst() {
@@ -49,7 +61,7 @@ struct Bench {
                 continue
             }
             if word == "--load", let part = rest.popFirst() {
-                (proxy.wanted, only) = (part, only ?? .proxy)
+                (proxy.wanted, only) = (part, only ?? [.proxy])
                 continue
             }
             switch (word, rest.popFirst().flatMap { Int($0) }) {
@@ -68,12 +80,15 @@ struct Bench {
 
     private static let usage =
         "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --database MB, "
-        + "--backup MB, and "
+        + "--backup MB, --against DIRECTORY, --only-releases, and "
         + Part.allCases.map { "--only-\($0)" }.joined(separator: ", ")
 
     func run() throws {
         if !wanted.isEmpty { return try runFaults() }
-        for part in Part.allCases where only == nil || only == part {
+        let named = BenchmarkLoad(rawValue: proxy.wanted)
+        let loads = BenchmarkLoad.allCases.filter { named == nil || $0 == named }
+        let outages = OutageBench(runs: runs, builds: builds, loads: loads)
+        for part in only ?? Part.allCases {
             switch part {
             case .commits: try commits.measure()
             case .proxy: try proxy.measure()
@@ -85,10 +100,12 @@ struct Bench {
             case .tuning: try TuningBench(runs: runs).measure()
             case .upgrade: try UpgradeBench(runs: runs).measure()
             case .faults: try runFaults()
-            case .idle: try IdleBench(span: idle).measure()
-            case .rejoin: try RejoinBench(runs: runs).measure()
-            case .switchover: try OutageBench(runs: runs).measureSwitchovers()
-            case .boot: try OutageBench(runs: runs).measureBoots()
+            case .idle: try IdleBench(span: idle, builds: builds).measure()
+            case .rejoin: try RejoinBench(runs: runs, builds: builds, loads: loads).measure()
+            case .switchover: try outages.measureSwitchovers()
+            case .crash: try outages.measureCrashes()
+            case .boot: try outages.measureBoots()
+            case .warmth: try WarmthBench().measure()
             case .copies: try copies.measureClones()
             case .tls:
                 try commits.measureTLS()

@@ -1,5 +1,22 @@
 import Lab
 
+/// What else a cluster does while it is measured, in the order of running.
+enum BenchmarkLoad: String, CaseIterable {
+    case idle, pgbench
+
+    var title: String { self == .idle ? "idle" : "under load" }
+
+    /// Runs `body` under this load.
+    func during<Result>(through endpoints: [Endpoint], servers: [Endpoint], _ body: () throws -> Result)
+        throws
+        -> Result
+    {
+        let load = self == .idle ? nil : try SteadyLoad.benchmark(through: endpoints, servers: servers)
+        defer { load?.stop() }
+        return try body()
+    }
+}
+
 /// The load of the benchmarks and of the comparison.
 extension SteadyLoad {
     private static let (scale, rate) = (50, 600)

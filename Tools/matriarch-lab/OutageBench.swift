@@ -1,78 +1,112 @@
 import Lab
 
-/// The time without writes in a switchover and after a boot of all machines, beside plain Postgres by hand.
+/// The write downtime of a switchover, a crash and a boot of all machines, beside plain Postgres by hand.
 struct OutageBench {
     var runs: Int
+    var builds: Builds
+    var loads: [BenchmarkLoad]
 
     private static let timeout: Duration = .seconds(120)
     /// Clients write for so long before each run.
     private static let prelude: Duration = .seconds(3)
+    /// Clients are back by then, so what follows does not lengthen their downtime.
+    private static let aftermath: Duration = .seconds(2)
 
+    /// By hand that is a checkpoint, a fast shutdown and `pg_promote()`.
     func measureSwitchovers() throws {
-        printLine(
-            "\nSwitchover: time without writes on port 5432, idle and under \(SteadyLoad.benchmarkText):")
-        var table = Table(["", "Matriarch", "by hand, without a synchronous standby", "ratio"])
-        let (ours, plain) = (try switchOverCluster(), try switchOverByHand())
-        for (index, name) in ["idle", "under load"].enumerated() {
-            table.add([name, "\(ours[index])", "\(plain[index])", ours[index].ratio(to: plain[index])])
-        }
-        printLine(table.text)
-    }
-
-    private func switchOverCluster() throws -> [Series] {
-        let cluster = try startCluster()
-        return try idleAndLoaded(cluster.entrances, servers: cluster.databaseEndpoints) {
-            try cluster.primary().demand(["switchover"], within: Self.timeout)
-            try cluster.until(cluster.bearsALoss, within: Self.timeout)
-        }
-    }
-
-    /// A checkpoint, a fast shutdown and `pg_promote()`.
-    private func switchOverByHand() throws -> [Series] {
-        let pair = try PlainPostgresPair(.replicated)
-        defer { withExtendedLifetime(pair) {} }
-        var (old, new) = (pair.first, pair.second)
-        return try idleAndLoaded([old.endpoint, new.endpoint], servers: [old.endpoint, new.endpoint]) {
+        try compare("Switchover") { primary in
+            try primary.demand(["switchover"], within: Self.timeout)
+        } byHand: { old, new in
             try Session(old.endpoint, within: .seconds(5)).run("checkpoint", within: Self.timeout)
             try old.stop(toFollow: new)
             try new.promote()
+        }
+    }
+
+    /// By hand that is `pg_promote()` right after the kill.
+    func measureCrashes() throws {
+        try compare("Postmaster killed") { primary in
+            try primary.kill(.postmaster)
+            pause(Self.aftermath)
+        } byHand: { old, new in
+            try old.kill()
+            try new.promote()
+            pause(Self.aftermath)
+            try Session(new.endpoint, within: .seconds(5)).run("checkpoint", within: Self.timeout)
+            try old.rewind(to: new)
+        }
+    }
+
+    /// - Parameter byHand: leaves the old primary stopped, and ready to follow the new one.
+    private func compare(
+        _ title: String, inflict: (ClusterNode) throws -> Void,
+        byHand: (_ old: PlainPostgres, _ new: PlainPostgres) throws -> Void
+    ) throws {
+        printLine("\n\(title): write downtime on port 5432; the load is \(SteadyLoad.benchmarkText):")
+        let floor = ("by hand, without a synchronous standby", try measure(byHand: byHand))
+        try builds.compare(loads.map(\.title), floor: floor) { programs in
+            let cluster = try Cluster.started(programs)
+            let found = try downtimes(cluster.entrances, servers: cluster.databaseEndpoints) {
+                try inflict(try cluster.primary())
+            } mend: {
+                try cluster.until(cluster.bearsALoss, within: Self.timeout)
+            }
+            try cluster.destroy()
+            return found
+        }
+    }
+
+    private func measure(byHand: (PlainPostgres, PlainPostgres) throws -> Void) throws -> [Series] {
+        let pair = try PlainPostgresPair(.replicated)
+        defer { withExtendedLifetime(pair) {} }
+        var (old, new) = (pair.first, pair.second)
+        return try downtimes([old.endpoint, new.endpoint], servers: [old.endpoint, new.endpoint]) {
+            try byHand(old, new)
+        } mend: {
             try old.start()
             try new.untilFollowed(within: Self.timeout)
             swap(&old, &new)
         }
     }
 
-    private func idleAndLoaded(_ endpoints: [Endpoint], servers: [Endpoint], switchOver: () throws -> Void)
-        throws
-        -> [Series]
-    {
-        func series() throws -> Series {
-            Series(
-                try (0..<runs).map { _ in
-                    let writer = Writer(through: endpoints, staysAtStandbys: endpoints == servers)
-                    try writer.start()
-                    defer { writer.stop() }
-                    pause(Self.prelude)
-                    let start = Moment.current
-                    try switchOver()
-                    return writer.longestGap(since: start).length
-                })
+    private func downtimes(
+        _ endpoints: [Endpoint], servers: [Endpoint], inflict: () throws -> Void, mend: () throws -> Void
+    ) throws -> [Series] {
+        func run() throws -> Duration {
+            let writer = Writer(through: endpoints, staysAtStandbys: endpoints == servers)
+            try writer.start()
+            defer { writer.stop() }
+            pause(Self.prelude)
+            let start = Moment.current
+            try inflict()
+            try mend()
+            return writer.longestGap(since: start).length
         }
-        let idle = try series()
-        let load = try SteadyLoad.benchmark(through: endpoints, servers: servers)
-        defer { load.stop() }
-        return [idle, try series()]
+        return try loads.map { load in
+            try load.during(through: endpoints, servers: servers) {
+                Series(try (0..<runs).map { _ in try run() })
+            }
+        }
     }
 
     func measureBoots() throws {
         printLine(
             "\nAll machines boot together: from the agents' start to the first write on port 5432 (lease 5s):"
         )
-        let cluster = try startCluster()
-        let ours = Series(try (0..<runs).map { _ in try boot(cluster) })
-        try cluster.destroy()
+        let recovery = try recoverByHand()
+        let ours = try builds.compare(["idle"], floor: ("crash recovery of one Postgres", [recovery])) {
+            programs in
+            let cluster = try Cluster.started(programs)
+            let series = Series(try (0..<runs).map { _ in try boot(cluster) })
+            try cluster.destroy()
+            return [series]
+        }
+        printLine("  beyond crash recovery: \((ours[0].median - recovery.median).forPeople)")
+    }
+
+    private func recoverByHand() throws -> Series {
         let plain = try PlainPostgresPair(.replicated)
-        let recovery = Series(
+        return Series(
             try (0..<runs).map { _ in
                 let writer = Writer(through: [plain.first.endpoint])
                 try writer.start()
@@ -83,8 +117,6 @@ struct OutageBench {
                 try plain.first.start()
                 return .current - start
             })
-        printLine("  Matriarch: \(ours)\n  crash recovery of one plain Postgres: \(recovery)")
-        printLine("  beyond crash recovery: \((ours.median - recovery.median).forPeople) (target 1.5 s)")
     }
 
     private func boot(_ cluster: Cluster) throws -> Duration {
@@ -102,13 +134,5 @@ struct OutageBench {
         func first() -> Moment? { writer.acknowledged.map(\.at).filter { $0 > start }.min() }
         try cluster.until("writes come back", within: Self.timeout) { first() != nil }
         return (first() ?? .current) - start
-    }
-
-    private func startCluster() throws -> Cluster {
-        let cluster = try Cluster(Cluster.Options())
-        try cluster.start()
-        try cluster.until(cluster.bearsALoss, within: Self.timeout)
-        try Writer.prepare(try cluster.primary().entrance)
-        return cluster
     }
 }

@@ -1,8 +1,10 @@
 import Lab
 
-/// How long a primary that lost its power under load needs to be a standby again, beside the same by hand.
+/// How long a primary that lost its power needs to be a standby again, beside the same by hand.
 struct RejoinBench {
     var runs: Int
+    var builds: Builds
+    var loads: [BenchmarkLoad]
 
     private static let timeout: Duration = .seconds(300)
     /// The load runs for so long before the loss, and for so long on the new primary before the return.
@@ -10,26 +12,39 @@ struct RejoinBench {
     /// The old primary writes alone for so long, so that it must be rewound.
     private static let alone: Duration = .milliseconds(200)
 
+    private static let divergence =
+        "set synchronous_commit = local; insert into \(SingleWriterWatch.table) values ('')"
+    /// The last row has so many times the usual number of segments in pg_wal.
+    private static let ampleWAL = 10
+
     func measure() throws {
-        printLine("\nFrom the return of a lost primary until it streams, under \(SteadyLoad.benchmarkText):")
-        let byHand = try measureByHand()
-        printLine("  by hand (pg_rewind with its crash recovery, then the start): \(byHand)")
-        let cluster = try Cluster(Cluster.Options(settings: ["lease_duration": "2s"]))
-        guard cluster.network != nil else {
-            printLine("  Matriarch needs root: replication is cut, and nothing else")
-            return try cluster.destroy()
-        }
-        try cluster.start()
-        try cluster.until(cluster.bearsALoss, within: Self.timeout)
-        let load = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.databaseEndpoints)
-        defer { load.stop() }
-        let usual = Series(try (0..<runs).map { _ in try measure(cluster) })
-        printLine("  Matriarch: \(usual), \(usual.ratio(to: byHand, places: 2)) of that (target 0.5)")
-        let segments = try cluster.nodes.map { try WALFiles(in: $0.dataDirectory).segments.count }.max() ?? 0
-        let ample = Series(try (0..<runs).map { _ in try measure(cluster, segments: segments * 10) })
         printLine(
-            "  with \(segments * 10) segments in pg_wal instead of \(segments): \(ample), "
-                + "\(ample.ratio(to: usual, places: 2)) times as long")
+            "\nFrom the return of a lost primary until it streams; the load is \(SteadyLoad.benchmarkText):")
+        guard Placement.best == .namespaces else {
+            return printLine("  This needs root: replication is cut, and nothing else")
+        }
+        var (rows, floor) = (loads.map(\.title), try measureByHand())
+        if loads.last == .pgbench {
+            rows.append("under load, \(Self.ampleWAL) times the segments")
+            floor += floor.suffix(1)
+        }
+        try builds.compare(rows, floor: ("by hand: pg_rewind and the start", floor)) { programs in
+            let cluster = try Cluster.started(programs, settings: ["lease_duration": "2s"])
+            let found = try loads.flatMap { load in
+                try load.during(through: cluster.entrances, servers: cluster.databaseEndpoints) {
+                    () -> [Series] in
+                    let usual = Series(try (0..<runs).map { _ in try measure(cluster) })
+                    if load == .idle { return [usual] }
+                    let counts = try cluster.nodes.map { try WALFiles(in: $0.dataDirectory).segments.count }
+                    let segments = (counts.max() ?? 0) * Self.ampleWAL
+                    return [
+                        usual, Series(try (0..<runs).map { _ in try measure(cluster, segments: segments) }),
+                    ]
+                }
+            }
+            try cluster.destroy()
+            return found
+        }
     }
 
     private func measure(_ cluster: Cluster, segments: Int = 0) throws -> Duration {
@@ -39,9 +54,7 @@ struct RejoinBench {
         let old = try cluster.primary()
         try old.cut(.replication)
         // pgbench's clients wait for their commits by now.
-        let session = try Session(old.database, within: .seconds(5))
-        try session.run(
-            "set synchronous_commit = local; update pgbench_accounts set filler = '' where aid = 1")
+        try Session(old.database, within: .seconds(5)).run(Self.divergence)
         pause(Self.alone)
         try old.losePower()
         try cluster.until(.primary(isNot: old.name), seenBy: cluster.others(than: old), within: Self.timeout)
@@ -59,16 +72,15 @@ struct RejoinBench {
         return took
     }
 
-    private func measureByHand() throws -> Series {
+    private func measureByHand() throws -> [Series] {
         let pair = try PlainPostgresPair(.replicated)
+        defer { withExtendedLifetime(pair) {} }
         let endpoints = [pair.first.endpoint, pair.second.endpoint]
-        let load = try SteadyLoad.benchmark(through: endpoints, servers: endpoints)
-        defer { load.stop() }
         var (old, new) = (pair.first, pair.second)
-        var series = Series()
-        for _ in 0..<runs {
+        func run() throws -> Duration {
             pause(Self.prelude)
             try new.promote()
+            try Session(old.endpoint, within: .seconds(5)).run(Self.divergence)
             pause(Self.alone)
             try old.kill()
             try Session(new.endpoint, within: .seconds(5)).run("checkpoint", within: Self.timeout)
@@ -77,10 +89,13 @@ struct RejoinBench {
             try old.rewind(to: new)
             try old.start()
             try new.untilFollowed(within: Self.timeout)
-            series.add(.current - start)
             swap(&old, &new)
+            return .current - start
         }
-        withExtendedLifetime(pair) {}
-        return series
+        return try loads.map { load in
+            try load.during(through: endpoints, servers: endpoints) {
+                Series(try (0..<runs).map { _ in try run() })
+            }
+        }
     }
 }

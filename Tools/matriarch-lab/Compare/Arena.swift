@@ -14,7 +14,7 @@ final class Arena {
     /// Kept open, since logins ten times a second would take the processor from what is measured.
     private var sessions: [Endpoint: Session] = [:]
 
-    var load: Compare.Load { pgbench == nil ? .idle : .pgbench }
+    var load: BenchmarkLoad { pgbench == nil ? .idle : .pgbench }
 
     init(_ product: Product) throws {
         (self.product, version, cluster) = (product, try product.version(), try product.start())
@@ -24,7 +24,7 @@ final class Arena {
     deinit { pgbench?.stop() }
 
     /// Starts pgbench unless it runs; it is never taken away again.
-    func put(under wanted: Compare.Load) throws {
+    func put(under wanted: BenchmarkLoad) throws {
         guard wanted == .pgbench, pgbench == nil else { return }
         pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.endpoints)
     }

@@ -7,7 +7,7 @@ import Lab
 struct Compare {
     private var products = Product.all
     private var faults = Fault.allCases
-    private var loads = Load.allCases
+    private var loads = BenchmarkLoad.allCases
     private var runs = 5
 
     init(_ words: [String]) throws {
@@ -20,7 +20,8 @@ struct Compare {
             switch (word, rest.popFirst()) {
             case ("--only", let names?): products = try Self.choose(names, of: Product.all, by: \.key)
             case ("--fault", let names?): faults = try Self.choose(names, of: Fault.allCases, by: \.rawValue)
-            case ("--load", let names?): loads = try Self.choose(names, of: Load.allCases, by: \.rawValue)
+            case ("--load", let names?):
+                loads = try Self.choose(names, of: BenchmarkLoad.allCases, by: \.rawValue)
             case ("--runs", let number?) where Int(number) ?? 0 > 0: runs = Int(number) ?? 1
             default:
                 throw LabError(
@@ -57,7 +58,8 @@ struct Compare {
     }
 
     /// A cluster that does not return to full strength by itself is made anew for the next run.
-    private func measure(_ product: Product, _ fault: Fault, _ load: Load, in arena: inout Arena?) throws
+    private func measure(_ product: Product, _ fault: Fault, _ load: BenchmarkLoad, in arena: inout Arena?)
+        throws
         -> Results.Run
     {
         if arena?.load != load, load == .idle { arena = nil }
@@ -86,11 +88,5 @@ extension Compare {
             case .boot: "all machines boot"
             }
         }
-    }
-
-    enum Load: String, CaseIterable {
-        case idle, pgbench
-
-        var title: String { self == .idle ? "idle" : "under load" }
     }
 }

@@ -6,7 +6,7 @@ extension Results {
 
     private struct Column {
         var title: String
-        var load: Compare.Load
+        var load: BenchmarkLoad
         var time: (Run) -> Duration?
     }
 

@@ -26,7 +26,7 @@ extension Results {
     /// The best median of each row is bold.
     private func rows(of time: (Run) -> Duration?) -> [[String]] {
         Compare.Fault.allCases.flatMap { fault in
-            Compare.Load.allCases.compactMap { load in
+            BenchmarkLoad.allCases.compactMap { load in
                 let summaries = products.map { summary($0, fault, load, of: time) }
                 guard let best = summaries.compactMap({ $0?.median }).min() else { return nil }
                 let cells = summaries.map { summary -> String in

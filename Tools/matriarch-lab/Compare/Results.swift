@@ -6,7 +6,7 @@ struct Results: Equatable {
         var product: String
         var version: String
         var fault: Compare.Fault
-        var load: Compare.Load
+        var load: BenchmarkLoad
         /// The time without writes. Nil if they did not return in time.
         var away: Duration?
         /// Nil if it was not reached in time.
@@ -32,7 +32,7 @@ struct Results: Equatable {
         for (index, line) in text.split(whereSeparator: \.isNewline).enumerated() where line != Results.head {
             let cells = line.split(separator: "\t").map(String.init)
             guard cells.count == 7, let fault = Compare.Fault(rawValue: cells[2]),
-                let load = Compare.Load(rawValue: cells[3]), let lost = Int(cells[6]),
+                let load = BenchmarkLoad(rawValue: cells[3]), let lost = Int(cells[6]),
                 cells[4...5].allSatisfy({ $0 == "-" || Int($0) != nil })
             else { throw LabError("\(Results.path), line \(index + 1): expected \(Results.head)") }
             let times = cells[4...5].map { Int($0).map { Duration.milliseconds($0) } }
@@ -67,7 +67,7 @@ struct Results: Equatable {
 
     /// Nil if the series was not measured.
     func summary(
-        _ product: Product, _ fault: Compare.Fault, _ load: Compare.Load, of time: (Run) -> Duration?
+        _ product: Product, _ fault: Compare.Fault, _ load: BenchmarkLoad, of time: (Run) -> Duration?
     )
         -> Summary?
     {
