@@ -78,7 +78,7 @@ let package = Package(
         // ── decides: pure, no Foundation, no Glibc, no clock, no randomness of its own ──
         library("Consensus", settings: fast),
         library("Supervision", ["Consensus"], settings: fast),
-        library("Config", ["Consensus"]),
+        library("Config", ["Consensus"], settings: strict),
 
         // ── touches the world ──
         library("Platform", ["CLinux", "CSystemd"], settings: strict),

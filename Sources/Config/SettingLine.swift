@@ -27,11 +27,13 @@ public struct SettingLine: Sendable {
         bytes = Array(line)
         var rest = line
         func isAtEnd() -> Bool {
-            rest = rest.drop { " \t\r".utf8.contains($0) }
+            rest = rest.drop {
+                $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "\t") || $0 == UInt8(ascii: "\r")
+            }
             return rest.isEmpty || rest.first == UInt8(ascii: "#")
         }
         let isEmpty = isAtEnd()
-        key = String(decoding: Self.word(from: &rest, with: "_."), as: UTF8.self)
+        key = isEmpty ? "" : String(decoding: Self.word(from: &rest, with: "_."), as: UTF8.self)
         guard !key.isEmpty else {
             (valueBytes, flaw) = ([], isEmpty ? nil : .noKey)
             return

@@ -50,6 +50,25 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func sizesAreReadAsPostgresReadsThem() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                for (name, size) in StartSettings.defaultSizes {
+                    #expect(try a.sql("select boot_val from pg_settings where name = '\(name)'") == "\(size)")
+                }
+                try b.join(a)
+                // Postgres reads the first as 64, which is too low for a standby, and the second as 128.
+                for (text, running) in [("0100", "100"), ("0x80", "128"), ("120", "120")] {
+                    try b.alter("max_connections = '\(text)'")
+                    try b.restart()
+                    #expect(try b.sql("show max_connections") == running)
+                }
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func whoIsKeptBehindByAnOperatorIsNotPromotable() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

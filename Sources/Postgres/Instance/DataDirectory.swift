@@ -1,6 +1,7 @@
 internal import Consensus
 package import Platform
 internal import Supervision
+internal import Synchronization
 
 /// Questions to the data directory itself, whether Postgres runs or not.
 package enum DataDirectory {
@@ -45,7 +46,7 @@ package enum DataDirectory {
                 directory, "it is neither empty nor a Postgres data directory: PG_VERSION is missing")
         }
         let version = try version(instance)
-        let binaries = try binaryVersion(instance)
+        let binaries = try rememberedBinaryVersion(instance)
         // An upgrade or a clone changes both under the marker.
         guard version == binaries || Files.exists(instance.tornMarker) else {
             let bin = instance.binDirectory
@@ -76,6 +77,17 @@ package enum DataDirectory {
         if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
             throw PostgresError.refused(instance.dataDirectory, "pg_upgrade has begun to work on it")
         }
+    }
+
+    private static let lastBinary = Mutex<(stamp: Files.Stamp, version: String)?>(nil)
+
+    /// Runs the program only when its file has changed, since every stop and start asks while clients wait.
+    private static func rememberedBinaryVersion(_ instance: PostgresInstance) throws -> String {
+        let stamp = Files.stamp(instance.program("postgres"))
+        if let last = lastBinary.withLock({ $0 }), last.stamp == stamp { return last.version }
+        let version = try binaryVersion(instance)
+        lastBinary.withLock { $0 = stamp.map { ($0, version) } }
+        return version
     }
 
     /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".

@@ -10,6 +10,7 @@ struct Launcher {
     /// A start is over when Postgres accepts sessions, or after this time in recovery, when the poller
     /// reports on it.
     private static let startTimeout = Duration.seconds(3)
+    private static let refusalPause = Duration.milliseconds(100)
 
     func prepareStart(_ configuration: ManagedConfiguration) throws {
         try settleFiles()
@@ -52,11 +53,8 @@ struct Launcher {
 
     /// - Returns: whether Postgres accepts sessions already.
     private func launch(after control: ControlData?) throws -> Bool {
-        let startSettings = StartSettings(context: context)
-        let sizes = try startSettings.startSizes(standbyAfter: control)
-        let arguments =
-            try context.settings.arguments
-            + ManagedSettings.asArguments(sizes + startSettings.walLevel())
+        let overrides = try StartSettings(context: context).overrides(standbyAfter: control)
+        let arguments = try context.settings.arguments + ManagedSettings.asArguments(overrides)
         let isCrashing = context.verified.noteStart(after: try context.guardEndpoint.state().exit)
         if isCrashing, control != nil,
             let message = try TrialStart(context: context).trialStart(arguments, standby: true)
@@ -68,12 +66,14 @@ struct Launcher {
         guard let pid = state.postmaster else {
             throw PostgresError.refused("starting Postgres", "the guard reports no running postmaster")
         }
-        let began = BootClock.now()
         let deadline = Deadline.after(Self.startTimeout)
         while !Deadline.isPast(deadline) {
             guard let entry = ProcessTable.entry(pid), entry.state != "Z" else { break }
-            if context.acceptsSessions() { return true }
-            Deadline.pause(Deadline.rest(since: began, within: OperationContext.startPollInterval))
+            // Postgres forks for each session that it refuses.
+            let file = PostmasterFile(in: instance.dataDirectory)
+            let isReady = file?.pid == pid && file?.isReady == true
+            if isReady, context.acceptsSessions() { return true }
+            Deadline.pause(isReady ? Self.refusalPause : OperationContext.startPollInterval.lowerBound)
         }
         // Reaping may take the guard a moment longer than dying took Postgres.
         let isDead = ProcessTable.entry(pid).map { $0.state == "Z" } ?? true

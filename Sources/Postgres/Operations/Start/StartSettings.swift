@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 internal import Supervision
 
@@ -7,18 +8,30 @@ struct StartSettings {
 
     private var instance: PostgresInstance { context.instance }
 
-    /// Returns the sizes that must be raised above the user's own values.
-    ///
-    /// A standby refuses to start with less than its WAL was written with, so it gets those values. The order
-    /// in which a setting is changed on the members then does not matter.
+    /// Postgres' own values of the sizes that a standby must match, which a test compares.
+    static let defaultSizes = [
+        "max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10, "max_replication_slots": 10,
+        "max_prepared_transactions": 0, "max_locks_per_transaction": 64,
+    ]
+
+    /// Returns the settings that must differ from the user's own values.
     ///
     /// - Parameter control: nil for a primary.
-    func startSizes(standbyAfter control: ControlData?) throws -> [(String, String)] {
+    func overrides(standbyAfter control: ControlData?) throws -> [(String, String)] {
+        // This also has Postgres check all files, so the sizes can be read from them without a process each.
+        let level = try settingAtStart("wal_level")
+        return try startSizes(standbyAfter: control) + (level == "logical" ? [] : walLevel())
+    }
+
+    /// A standby refuses to start with less than its WAL was written with, so it gets those values. The order
+    /// in which a setting is changed on the members then does not matter.
+    private func startSizes(standbyAfter control: ControlData?) throws -> [(String, String)] {
         let least = try leastSizes(control ?? ControlData.read(instance))
         var sizes: [(String, String)] = []
+        let filed = try filedValues()
         for (name, needed) in least.merging(control?.required ?? [:], uniquingKeysWith: max) where needed > 0
         {
-            let own = try ownSize(name)
+            let own = try size(name, filedAs: filed[name])
             guard own < needed else { continue }
             sizes.append((name, String(needed)))
             if least[name] == nil {
@@ -44,11 +57,18 @@ struct StartSettings {
         ]
     }
 
-    func ownSize(_ name: String) throws -> Int {
-        let text: String
-        do { text = try settingAtStart(name) } catch {
-            throw PostgresError.refused("reading the settings", PostgresInstance.errorMessage(in: "\(error)"))
-        }
+    func ownSize(_ name: String) throws -> Int { try size(name, filedAs: try filedValues()[name]) }
+
+    private func filedValues() throws -> [String: String] {
+        try ["postgresql.conf", "postgresql.auto.conf"].map(instance.data).filter(Files.exists)
+            .flatMap { try SettingLine.flattened(try SettingLine.all(in: $0), of: $0) }.values
+    }
+
+    /// Postgres is asked for any value but a plain number: it also takes `010`, `0x10` and `1e2`.
+    private func size(_ name: String, filedAs filed: String?) throws -> Int {
+        if filed == nil, let size = Self.defaultSizes[name] { return size }
+        if let filed, let size = Int(filed), String(size) == filed { return size }
+        let text = try settingAtStart(name)
         guard let size = Int(text) else {
             throw PostgresError.refused("reading the settings", "\(name) is '\(text)'")
         }
@@ -58,14 +78,13 @@ struct StartSettings {
     /// The value that Postgres would start with now.
     func settingAtStart(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + context.settings.arguments + ["-C", name]
-        return try instance.run("postgres", arguments, limit: 10).filter { !$0.isWhitespace }
+        do { return try instance.run("postgres", arguments, limit: 10).filter { !$0.isWhitespace } } catch {
+            throw PostgresError.refused("reading the settings", PostgresInstance.errorMessage(in: "\(error)"))
+        }
     }
 
-    /// Keeps the user's `wal_level` where possible. With a logical slot Postgres starts only with `logical`,
-    /// and standbys need more than `minimal`.
-    func walLevel() throws -> [(String, String)] {
-        // The start that follows reports settings that cannot be read.
-        if (try? settingAtStart("wal_level")) == "logical" { return [] }
+    /// With a logical slot Postgres starts only with `logical`, and standbys need more than `minimal`.
+    private func walLevel() throws -> [(String, String)] {
         let slots = try SlotFiles(instance: instance).present().filter(\.isLogical).map(\.name)
         if slots.isEmpty { return [("wal_level", "replica")] }
         context.note("wal_level stays logical: there are logical slots (\(SlotCopies.list(slots)))")
