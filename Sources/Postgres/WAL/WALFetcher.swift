@@ -11,6 +11,10 @@ struct WALFetcher {
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
     var cancellation: Cancellation?
+    /// A login with TLS and SCRAM takes longer than a segment.
+    private let sessions = Sessions()
+
+    private final class Sessions { var kept: [MemberID: Session] = [:] }
 
     /// How many segments one rewind may fetch before a clone is the shorter way.
     static let limit = 256
@@ -35,13 +39,17 @@ struct WALFetcher {
         throw Impossible("no member has WAL segment \(name) any more (\(reasons.joined(separator: "; ")))")
     }
 
-    /// Where a primary's flushed WAL ends now.
-    func position(of source: Upstream) throws -> LSN {
+    private func session(at source: Upstream) throws -> Session {
+        if let kept = sessions.kept[source.member], !kept.isBroken { return kept }
         let session = try source.session(from: instance, until: Deadline.after(Self.timeout))
-        let text = try session.query(
-            "select pg_current_wal_flush_lsn()", until: Deadline.after(Self.timeout)
-        )
-        .value
+        sessions.kept[source.member] = session
+        return session
+    }
+
+    /// Where a primary's flushed WAL ends now.
+    static func position(of source: Upstream, by session: Session) throws -> LSN {
+        let text = try session.query("select pg_current_wal_flush_lsn()", until: Deadline.after(timeout))
+            .value
         guard let position = text.flatMap({ LSN($0) }) else {
             throw PostgresError(.lost, "asking \(source.member) for its position", "no answer")
         }
@@ -50,13 +58,13 @@ struct WALFetcher {
 
     func awaitFlush(of source: Upstream, _ position: LSN) throws {
         let isFlushed = try Deadline.poll(for: Self.timeout, every: .milliseconds(50)) {
-            try self.position(of: source) >= position
+            try Self.position(of: source, by: try session(at: source)) >= position
         }
         if !isFlushed { throw PostgresError(.timedOut, "waiting for \(source.member) to flush \(position)") }
     }
 
     private func read(_ name: String, from source: Upstream) throws -> [UInt8] {
-        let session = try source.session(from: instance, until: Deadline.after(Self.timeout))
+        let session = try session(at: source)
         var bytes: [UInt8] = []
         bytes.reserveCapacity(Int(segmentBytes))
         while UInt64(bytes.count) < segmentBytes {

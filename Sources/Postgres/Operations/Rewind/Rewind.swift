@@ -23,21 +23,22 @@ struct Rewind {
         let lock = try Files.lockDirectory(instance.dataDirectory)
         defer { withExtendedLifetime(lock) {} }
         let control = try checkTarget()
-        try checkCheckpoint()
-        try checkSourceFiles()
+        let source = try context.openSession(at: plan.source)
+        try checkCheckpoint(source)
+        try checkSourceFiles(source)
         let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
         context.note(try store.save(plan.divergence, of: plan.member))
-        let fetcher = WALFetcher(
-            instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
-            systemIdentifier: plan.systemIdentifier,
-            segmentBytes: control.segmentBytes)
-        let (begin, source): (LSN, Session)
+        func fetcher() -> WALFetcher {
+            WALFetcher(
+                instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
+                systemIdentifier: plan.systemIdentifier, segmentBytes: control.segmentBytes)
+        }
+        let begin: LSN
         do {
-            try dryRun(fetcher)
+            try dryRun(fetcher())
             try OwnFiles(instance: instance).recoverKept()
             try target.prepare(keepingWALBefore: plan.divergence.fork.lsn, segmentBytes: control.segmentBytes)
-            begin = try fetcher.position(of: plan.source)
-            source = try context.openSession(at: plan.source)
+            begin = try WALFetcher.position(of: plan.source, by: source)
             try context.cancellation.check(doing)
         } catch {
             try target.remove()
@@ -46,7 +47,7 @@ struct Rewind {
         try Files.replaceDurably(instance.tornMarker, [])
         do {
             try target.lendData { _ = try runRewind(from: source) }
-            try complete(fetcher, since: begin)
+            try complete(fetcher(), since: begin)
             try becomeStandby()
             try target.remove()
             try Files.removeDurably(instance.tornMarker)
@@ -92,8 +93,7 @@ struct Rewind {
 
     /// Asks the source itself too, because pg_rewind finds nothing to do while the source has no checkpoint
     /// on its timeline.
-    private func checkCheckpoint() throws {
-        let session = try context.openSession(at: plan.source)
+    private func checkCheckpoint(_ session: Session) throws {
         let row =
             try session.query(
                 """
@@ -114,8 +114,7 @@ struct Rewind {
     }
 
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
-    private func checkSourceFiles() throws {
-        let session = try context.openSession(at: plan.source)
+    private func checkSourceFiles(_ session: Session) throws {
         let question = SourceFiles.openingAll(major: session.version.major)
         do { _ = try session.query(question, until: Deadline.after(.seconds(60))) } catch {
             throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")
