@@ -427,6 +427,7 @@ public struct Node: Sendable {
     }
 
     private mutating func stopFinished(_ outcome: PostgresOutcome) {
+        switchover.drained(in: outcome.drainTime)
         slots.postgresStopped(leaving: outcome.slots, term: raft.term)
         guard outcome.result == .done else {
             if switchover.isRunning {

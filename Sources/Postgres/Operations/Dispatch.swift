@@ -29,7 +29,9 @@ extension OperationContext {
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
         case .stop(let bound, let draining, let dispensable):
+            let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
+            found.drainTime = .nanoseconds(BootClock.now() - began)
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable)
             }

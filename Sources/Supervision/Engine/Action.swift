@@ -113,7 +113,7 @@ extension Node {
             "released term \(raft.term) while Postgres may write")
         if let target { failover.transferred(to: target, at: now) }
         record(.released, .notice, text)
-        switchover.releasing(walEnd: postgres.report?.settled)
+        switchover.releasing(raft.term, walEnd: postgres.report?.settled, at: now)
         drive(.release(to: target))
         switchover.released()
     }

@@ -84,6 +84,7 @@ extension Node {
         if let system = beacon.system, system != document?.systemIdentifier {
             beacon = Beacon(term: beacon.term, sequence: beacon.sequence)
         }
+        if let times = beacon.closing { switchover.heard(times, releasing: beacon.term, at: now) }
         if let position = beacon.final {
             switchover.heardFinal(position, releasing: beacon.term)
             slots.heard(beacon)

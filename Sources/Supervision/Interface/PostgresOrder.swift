@@ -193,6 +193,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var report: PostgresReport
     /// The existing slots, after `tendSlots` and after the stop of a primary.
     public var slots: SlotReport?
+    /// After `stop`: how long sessions were drained.
+    public var drainTime = Duration.zero
     /// After `archive`.
     public var archive: ArchiveOutcome?
     /// After `tendSlots`: Postgres had given up WAL that was held for the archive.

@@ -76,6 +76,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var archive: ArchiveNews?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
     public var final: Position?
+    /// With the release that ends a switchover; nil from an agent of release 0.3 or older.
+    public var closing: ClosingTimes?
     /// The system identifier that the positions belong to; nil in a cluster that has had one only.
     public var system: UInt64?
     /// Orders the sender's beacons. Equal beacons of one instant share a number.
@@ -90,6 +92,12 @@ public struct Beacon: Hashable, Codable, Sendable {
         opened = false
         writable = false
     }
+}
+
+/// For how long the old primary of a switchover had held clients when it released its term.
+public struct ClosingTimes: Hashable, Codable, Sendable {
+    public var drainMilliseconds: Int64
+    public var stopMilliseconds: Int64
 }
 
 /// What the leader knows of one member, passed on to all.

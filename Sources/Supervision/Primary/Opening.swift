@@ -33,6 +33,13 @@ extension Node {
         // If Postgres died under this leader, the phases before its death are left out.
         var previous = leadership.primary.diedAt ?? leadership.lastHeard
         var phases: [EventRecord.Phase] = []
+        if leadership.primary.diedAt == nil, let closing = switchover.closing, closing.term + 1 == raft.term {
+            phases = [
+                .init(name: "drained", milliseconds: Double(closing.times.drainMilliseconds)),
+                .init(name: "stopped", milliseconds: Double(closing.times.stopMilliseconds)),
+            ]
+            previous = closing.at
+        }
         for (name, instant) in marks where instant >= previous {
             let length = Double((instant - previous).nanoseconds) / 1_000_000
             phases.append(.init(name: name, milliseconds: length))

@@ -52,6 +52,7 @@ extension Node {
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable
         beacon.final = switchover.finalOnRelease
+        if switchover.closing?.term == raft.term { beacon.closing = switchover.closing?.times }
         if switchover.finalOnRelease != nil { beacon.slots = finalSlots }
         return announcer.numbered(beacon, at: now)
     }

@@ -24,6 +24,8 @@ struct Switchover: Sendable {
         fileprivate(set) var phase = Phase.checkpointing
         /// Open sessions may go on until then at the latest.
         fileprivate(set) var drainsUntil: Instant?
+        fileprivate var closedAt: Instant?
+        fileprivate var drainMilliseconds: Int64 = 0
 
         var isClosed: Bool { phase >= .closed }
         var isStopped: Bool { phase == .stopped }
@@ -38,6 +40,8 @@ struct Switchover: Sendable {
     private(set) var finalOnRelease: Position?
     /// On the other members: where the WAL of a cleanly stopped primary ended, and the term that it released.
     private(set) var final: (term: Term, position: Position)?
+    /// How long the primary of a term had held clients when it released that term, and when that was heard.
+    private(set) var closing: (term: Term, times: ClosingTimes, at: Instant)?
 
     var isRunning: Bool { run != nil }
     var isClosed: Bool { run?.isClosed ?? false }
@@ -53,22 +57,35 @@ struct Switchover: Sendable {
     /// A checkpoint that failed only makes the stop longer.
     mutating func checkpointEnded() { advance(to: .preparing) }
 
-    mutating func closeClients(drainingUntil end: Instant?) {
+    mutating func closeClients(drainingUntil end: Instant?, at now: Instant) {
         advance(to: .closed)
         run?.drainsUntil = end
+        run?.closedAt = now
     }
 
+    mutating func drained(in time: Duration) { run?.drainMilliseconds += time.milliseconds }
     mutating func postgresStopped() { advance(to: .stopped) }
     mutating func abandon() { run = nil }
 
     /// - Parameter end: where the stopped Postgres says that its WAL ends.
-    mutating func releasing(walEnd end: Position?) { if isRunning { finalOnRelease = end } }
+    mutating func releasing(_ term: Term, walEnd end: Position?, at now: Instant) {
+        guard let run else { return }
+        finalOnRelease = end
+        guard let closedAt = run.closedAt else { return }
+        let stop = max(0, (now - closedAt).milliseconds - run.drainMilliseconds)
+        closing = (term, ClosingTimes(drainMilliseconds: run.drainMilliseconds, stopMilliseconds: stop), now)
+    }
+
     mutating func released() { finalOnRelease = nil }
 
     /// This member was elected, or has stepped down.
     mutating func leadershipChanged() { (run, hasTriedIntent) = (nil, false) }
 
     mutating func heardFinal(_ position: Position, releasing term: Term) { final = (term, position) }
+
+    mutating func heard(_ times: ClosingTimes, releasing term: Term, at now: Instant) {
+        if closing?.term != term { closing = (term, times, now) }
+    }
 
     mutating func committed(_ entry: Entry<ClusterDocument>) {
         if entry.document.switchover == nil { hasTriedIntent = false }

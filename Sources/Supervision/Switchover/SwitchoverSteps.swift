@@ -117,7 +117,7 @@ extension Node {
     mutating func closeClients() {
         let drains = settings.drainTimeout > .zero
         switchover.closeClients(
-            drainingUntil: drains ? now + settings.drainTimeout + switchoverStopTimeout : nil)
+            drainingUntil: drains ? now + settings.drainTimeout + switchoverStopTimeout : nil, at: now)
         drive(.beat)
     }
 

@@ -138,10 +138,17 @@ extension RealPostgres {
         @Test("The events tell a failover with the time of every phase")
         func eventsAreTold() throws {
             let cluster = try Arena.wholeCluster()
+            // This transaction keeps the drain going until it is terminated.
+            let open = try Session(cluster.nodes[0].entrance, within: .seconds(10))
+            try open.run("begin; select txid_current()")
             try cluster.nodes[0].order("switchover")
+            withExtendedLifetime(open) {}
             let told = try cluster.nodes[0].command("events")
+            let log = try cluster.primary().log()
+            let drain = log.matches(of: #/event=open .*drained_ms=(\d+)/#).last.flatMap { Int($0.1) }
+            #expect(drain ?? 0 >= 1000, "the phase lasts for drain_timeout")
             #expect(told.status == 0, "\(told.error)")
-            for word in ["detected", "elected", "frozen", "promoted", "open"] {
+            for word in ["drained", "stopped", "detected", "elected", "frozen", "promoted", "open"] {
                 #expect(told.output.contains(word), "no '\(word)' in:\n\(told.output)")
             }
         }
