@@ -112,6 +112,7 @@ extension Node {
             !isAlive || isDoomed || postgres.state != .primary,
             "released term \(raft.term) while Postgres may write")
         if let target { failover.transferred(to: target, at: now) }
+        if let target, isDispensable(for: target) { failover.releasedAsDispensable(raft.term, at: now) }
         record(.released, .notice, text)
         switchover.releasing(raft.term, walEnd: postgres.report?.settled, at: now)
         drive(.release(to: target))

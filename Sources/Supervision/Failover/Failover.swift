@@ -19,6 +19,8 @@ struct Failover: Sendable {
     private(set) var pause: (pause: Pause, at: Instant)?
     /// The members to which this one has released its term, the newest last.
     private var transfers: [(member: MemberID, at: Instant)] = []
+    /// When this member last released a term as a primary that its successor can open without.
+    private(set) var dispensable: (term: Term, at: Instant)?
     private var toldLeftBehindAt: Instant?
 
     init(pause: Pause?, now: Instant) { self.pause = pause.map { ($0, now) } }
@@ -43,6 +45,8 @@ struct Failover: Sendable {
         transfers.append((member, now))
         if transfers.count > Self.transferLimit { transfers.removeFirst() }
     }
+
+    mutating func releasedAsDispensable(_ term: Term, at now: Instant) { dispensable = (term, now) }
 
     mutating func promotionFailed(at now: Instant) { unfitUntil = now + Self.standBackTime }
 

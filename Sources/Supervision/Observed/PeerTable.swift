@@ -21,6 +21,8 @@ struct PeerTable: Sendable {
     private(set) var beacon: HeardBeacon?
     /// The newest beacon of a primary that takes clients.
     private(set) var openBeacon: HeardBeacon?
+    /// When a primary that had been closed was first heard to be open.
+    private(set) var reopenedAt: Instant?
     /// Sorted by member.
     private(set) var reports: [HeardReport] = []
     /// The newest position that a primary was known to have since this agent started.
@@ -65,6 +67,7 @@ struct PeerTable: Sendable {
         leaderHeardAt = now
         campaignSince = nil
         if let known = beacon?.beacon, known.term == new.term, known.sequence > new.sequence { return false }
+        if new.opened, beacon?.beacon.opened == false { reopenedAt = now }
         beacon = HeardBeacon(beacon: new, at: now)
         if new.opened { openBeacon = beacon }
         if new.primary != nil, let position = new.position { primaryReached(position, at: now) }

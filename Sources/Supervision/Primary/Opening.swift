@@ -50,9 +50,7 @@ extension Node {
             .open, .notice, "\(me) takes writes as primary of term \(raft.term), timeline \(timeline)")
         event.phases = phases
         event.cause = cause(of: leadership)
-        if let lineage = view.lineage, lineage.epoch == raft.term, event.cause != .founded {
-            event.former = lineage.parent.flatMap { document?.lineage($0) }?.member
-        }
+        if view.lineage?.epoch == raft.term, event.cause != .founded { event.former = formerPrimary }
         return event
     }
 

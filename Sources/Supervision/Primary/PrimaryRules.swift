@@ -108,7 +108,7 @@ extension Rule {
             node.isConfigured && node.jobs.checkpoint == nil
                 && node.leadership?.primary.isCheckpointed == false
                 && node.postgres.report?.checkpointTimeline != node.document?.primary?.timeline
-                && node.mayTry(.checkpoint)
+                && node.mayTry(.checkpoint) && !node.isOpeningUnderWay
         },
         action: { _ in .order(.checkpoint()) })
 

@@ -8,7 +8,7 @@ extension Node {
         guard let document, let mine = myRecord, isAlive, foreignSystem == nil, !isStopping,
             isOpen || postgres.state == .standby && !isHeldFrozen && !isLeader, jobs.foreground == nil,
             jobs.background?.order.kind != .configure, document.switchover == nil,
-            !document.isUpgradeUndecided
+            !document.isUpgradeUndecided, !isOpeningUnderWay
         else { return nil }
         // A command that has changed a setting is over before the primary has applied it.
         if isOpen, managedConfiguration(asPrimary: true) != postgres.applied,

@@ -70,11 +70,6 @@ extension Rule {
         },
         action: { _ in .order(.freeze) })
 
-    static let giveWay = Rule(
-        name: "give-way",
-        why: "A new primary serves first the synchronous standbys that its clients wait for.",
-        applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to open") })
-
     static let follow = Rule(
         name: "follow",
         why: "This standby shares the primary's history, so it streams the WAL that it lacks.",
@@ -110,6 +105,7 @@ extension Rule {
         applies: { node in
             node.jobs.background == nil && node.mayTry(.configure)
                 && node.managedConfiguration(asPrimary: false) != node.postgres.applied
+                && (node.postgres.applied == nil || !node.isOpeningUnderWay)
         },
         action: { node in
             guard let configuration = node.managedConfiguration(asPrimary: false) else {
@@ -147,15 +143,6 @@ extension Node {
         if raft.leader == me { return canReopen || !raft.canPropose }
         if isPaused { return true }
         return raft.leader == nil && now - max(raft.lastHeard, startedAt) < raft.timings.promise * 3
-    }
-
-    /// Clients have been held for a moment only, and not for this standby, which is in another region.
-    fileprivate var givesWay: Bool {
-        guard postgres.report?.gate == .closed, peers.beacon?.beacon.opened == false,
-            let openBeacon = peers.openBeacon, let document
-        else { return false }
-        return now - openBeacon.at < Node.openingTime && myRecord?.region != document.primaryRegion
-            && !document.countsOn(me)
     }
 
     /// The standby follows the desired member and timeline, so a new name or address needs no closed gate.

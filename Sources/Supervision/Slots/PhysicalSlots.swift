@@ -44,7 +44,8 @@ extension Node {
         guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil, !view.slots.isEmpty,
             now >= slots.nextRound, mayTry(.tendSlots)
         else { return false }
-        return rest >= Node.slotRound || isSlotRoundHasty || space.isSaving
+        if isSlotRoundHasty || space.isSaving { return true }
+        return rest >= Node.slotRound && !isOpeningUnderWay
     }
 
     private var slotOwners: [Member] {

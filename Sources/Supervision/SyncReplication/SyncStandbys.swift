@@ -23,7 +23,7 @@ extension Rule {
         name: "change-durability",
         why: "Valid standbys that stream become synchronous; standbys that are gone leave the set.",
         applies: { node in
-            node.mayChangeDurability && node.jobs.background == nil && !node.isAboutToOpen
+            node.mayChangeDurability && node.jobs.background == nil && !node.isAboutToOpen()
                 && node.document?.voters.isJoint == false
                 && (node.desiredDurability.map { $0.members.count > 1 } ?? false)
         },
@@ -74,7 +74,7 @@ extension Node {
 
     /// Whether the member may be in the synchronous set, reachable or not: a silent member still has what it
     /// acknowledged.
-    private func mayCount(_ member: MemberID, _ document: ClusterDocument) -> Bool {
+    func mayCount(_ member: MemberID, _ document: ClusterDocument) -> Bool {
         guard let record = document.member(member), record.kind == .data, !record.isLeaving else {
             return false
         }
@@ -200,20 +200,6 @@ extension Node {
     var mayChangeDurability: Bool {
         writesAsPrimary && raft.canPropose && !switchover.isClosed
     }
-
-    /// Clients wait for a synchronous set that the standbys of this region are about to satisfy. After a
-    /// change they would have to wait until the new set is secured, too.
-    fileprivate var isAboutToOpen: Bool {
-        guard let leadership, leadership.primary.openedAt == nil,
-            now - leadership.startedAt < Node.openingTime, let document
-        else { return false }
-        let syncSet = document.durability.target
-        let syncMembers = syncSet.members.count { $0 != me && isReachable($0) && mayCount($0, document) }
-        return syncSet.acknowledgements > 0 && syncMembers >= syncSet.acknowledgements
-    }
-
-    /// A normal switchover is over within this time. Work that is put off for an opening waits no longer.
-    static let openingTime: Duration = .seconds(2)
 
     /// Records an event whenever the guarantee for acknowledged writes changes.
     mutating func tellDurability() {
