@@ -46,8 +46,9 @@ public struct HTTPReport: Sendable {
     public var statistics: PostgresStatistics?
     /// The newest that this node recorded, oldest first.
     public var events: [any ShownEvent] = []
-    /// The same of all members, as far as this node has heard: each takeover told as one.
-    public var news: [any ShownEvent] = []
+    /// The same of all members, as far as this node has heard: each takeover told as one. It is computed on
+    /// request.
+    public var news: @Sendable () -> [any ShownEvent] = { [] }
     /// Called when the page is requested, so that the other members' events are gathered.
     public var onLook: (@Sendable () -> Void)?
     /// The HTTP port that members of this cluster have.

@@ -105,7 +105,7 @@ extension Page {
 
     /// Refused commands are left out: they changed nothing, and `matriarch events` has them.
     var events: HTML {
-        let history = report.news.filter { $0.kind != EventKind.refused.rawValue }
+        let history = report.news().filter { $0.kind != EventKind.refused.rawValue }
         let newest = history.suffix(Self.eventsShown).reversed().map { event -> HTML in
             let phases = event.phases.map {
                 "\($0.name) \(Figures.short(($0.milliseconds / 10).rounded() / 100)) s"

@@ -100,7 +100,7 @@ struct PageTests {
     @Test("The time of an event has its zone")
     func zone() throws {
         var report = HTTPReport.healthy(.primary)
-        report.news = [Event(node: "pg3", text: "pg3 took over from pg1")]
+        report.news = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
         #expect(try Self.page(report).contains(">03:00:07 UTC</time>"))
     }
 
@@ -108,7 +108,9 @@ struct PageTests {
     func refusedCommands() throws {
         var report = HTTPReport.healthy(.primary)
         let typo = Event(node: "pg1", kind: "refused", level: "warning", text: "pg9 is not a member")
-        report.news = [Event(node: "pg3", text: "pg3 took over from pg1")] + Array(repeating: typo, count: 20)
+        report.news = {
+            [Event(node: "pg3", text: "pg3 took over from pg1")] + Array(repeating: typo, count: 20)
+        }
         let page = try Self.page(report)
         #expect(page.contains("pg3 took over from pg1") && !page.contains("pg9"), "\(page)")
     }
@@ -116,7 +118,7 @@ struct PageTests {
     @Test("It says why, and what happened on all members")
     func history() throws {
         var report = HTTPReport.healthy(.primary)
-        report.news = [Event(node: "pg3", text: "pg3 took over from pg1")]
+        report.news = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
         report.explain = {
             Explanation(
                 cluster: "main", node: "pg1", term: 7, primary: "pg1", writable: true, summary: "",

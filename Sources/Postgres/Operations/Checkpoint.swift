@@ -6,6 +6,8 @@ struct Checkpoint {
     /// The application name of the next primary; nil when this one stays.
     let successor: String?
 
+    /// A checkpoint that takes longer is not repeated: a switchover must begin within 30 s.
+    private static let repeatTime = Duration.seconds(10)
     /// Resending this much of a segment takes no noticeable time.
     private static let negligibleBytes = 1 << 20
     /// A successor that takes longer gets the rest while Postgres stops.
@@ -19,10 +21,17 @@ struct Checkpoint {
 
     func run(in context: OperationContext) throws {
         let session = try context.openSession()
-        _ = try session.query("checkpoint", until: Deadline.after(.seconds(600)))
+        func checkpoint() throws { _ = try session.query("checkpoint", until: Deadline.after(.seconds(600))) }
+        let limit = Deadline.after(Self.repeatTime)
+        try checkpoint()
         guard let successor else { return }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
-        if try mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context) {
+        let isFilled = try mode != "off" && fillSegment(session, in: context)
+        // This one writes what changed during the first, and in a nearly full segment creates the next.
+        if !Deadline.isPast(limit) { try checkpoint() }
+        if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
+            || isFilled
+        {
             try awaitFlush(by: successor, session, in: context)
         }
     }

@@ -15,6 +15,8 @@ extension OperationContext {
         } catch {
             outcome.result = .failed("\(error)")
         }
+        // A report costs more than an idle member's round of slots, and the poller looks right afterwards.
+        if case .tendSlots = order, outcome.result == .done { return outcome }
         outcome.report = Self.report(by: statusQuery)
         return outcome
     }

@@ -21,6 +21,8 @@ public final class PostgresExecutor {
     private let upgrade: OperationLane
     private let verified = Verified()
     private var running: [JobID: Cancellation] = [:]
+    /// The running operations that change what Postgres reports.
+    private var changing: Set<JobID> = [] { didSet { poller.yield(!changing.isEmpty) } }
     /// Ends the `LeftoverWAL` that may be running.
     private var rest = Cancellation()
     /// How a standby gets the primary's files in a major upgrade.
@@ -58,7 +60,7 @@ public final class PostgresExecutor {
         // One poll is enough after a background operation, most of which run every few seconds. A decision
         // that waits for standbys asks for close polling itself.
         let isBackground = order.kind.lane != .foreground
-        if !isBackground { poller.hurry() }
+        if !isBackground || order.kind == .configure { changing.insert(job) }
         if Self.endsLeftoverWAL(order) { rest.cancel() }
         let lane =
             switch order.kind.lane {
@@ -79,13 +81,18 @@ public final class PostgresExecutor {
         do {
             try lane.thread.submit(work) { [weak self] outcome in
                 self?.running[job] = nil
-                if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
                 self?.tidyUp(after: order, outcome)
                 if case .startStandby = order { self?.archiveRest() }
                 completion(outcome)
+                // The node may order the next operation first.
+                self?.loop.after(PostgresPoller.close) { [weak self] in
+                    self?.changing.remove(job)
+                    if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
+                }
             }
         } catch {
             running[job] = nil
+            changing.remove(job)
             Log.error("an operation on Postgres could not be queued", [("reason", error.description)])
             let report = poller.latest ?? PostgresReport(state: .starting, takenAt: .zero)
             let outcome = PostgresOutcome(result: .failed(error.description), report: report)

@@ -1,3 +1,4 @@
+internal import Consensus
 public import Platform
 public import Supervision
 internal import Synchronization
@@ -20,6 +21,7 @@ public final class PostgresPoller: Sendable {
     private let bell: MessageQueue<Bool>
     private let quickUntil = Atomic<Int64>(0)
     private let isClose = Atomic<Bool>(false)
+    private let isYielding = Atomic<Bool>(false)
     private let upkeep: PrimaryUpkeep
     private let isQuorum = Atomic<Bool>(false)
     private let stopped = Atomic<Bool>(false)
@@ -56,6 +58,9 @@ public final class PostgresPoller: Sendable {
         quickUntil.store(until, ordering: .releasing)
         lookOnce()
     }
+
+    /// Keeps to the steady interval while an operation runs that ends with a report. From any thread.
+    func yield(_ isWanted: Bool) { isYielding.store(isWanted, ordering: .releasing) }
 
     /// Polls at once, and then as often as before. Any thread may call this.
     public func lookOnce() {
@@ -110,6 +115,12 @@ public final class PostgresPoller: Sendable {
     }
 
     private func wait(_ duration: Duration) {
-        _ = bell.takeAll(withinNanoseconds: Deadline.after(duration) - BootClock.now())
+        let latest = Deadline.after(Self.steady)
+        _ = bell.takeAll(withinNanoseconds: duration.nanoseconds)
+        while isYielding.load(ordering: .acquiring), !isClose.load(ordering: .acquiring),
+            !stopped.load(ordering: .acquiring), !Deadline.isPast(latest)
+        {
+            _ = bell.takeAll(withinNanoseconds: latest - BootClock.now())
+        }
     }
 }

@@ -15,6 +15,8 @@ final class StatusQuery {
     private var control: (stamp: Files.Stamp, data: ControlData)?
     private var listed: (stamp: Files.Stamp, timelines: [Timeline])?
     private var unansweredSince: Int64?
+    /// Until then, a Postgres that has refused a session as starting or stopping is not asked again.
+    private var refusesUntil: Int64 = 0
     private var last: PostgresReport?
     private var version: String?
     private let settings = SettingsWatch()
@@ -73,6 +75,10 @@ final class StatusQuery {
     private func lookAtServer() -> PostgresReport? {
         defer { if session?.isBorrowed == true { disconnect() } }
         guard let postmaster = postmaster() else { return remember(stopped()) }
+        // Postgres forks for each session that it refuses, and its lock file tells when it takes them.
+        if !Deadline.isPast(refusesUntil), PostmasterFile(in: instance.dataDirectory)?.isReady == false {
+            return remember(closed(postmaster))
+        }
         let isOld = session != nil
         do {
             return remember(try ask(postmaster))
@@ -110,6 +116,9 @@ final class StatusQuery {
     }
 
     func disconnect() { session = nil }
+
+    /// Takes over an operation's session, which spares the next query a login.
+    func keep(_ session: Session) { self.session = session }
 
     private static var now: Instant { Instant(nanoseconds: BootClock.now()) }
 
@@ -258,7 +267,7 @@ final class StatusQuery {
     private func unanswered(_ error: PostgresError, _ postmaster: Postmaster) -> PostgresReport? {
         switch error.kind {
         case .server(let state) where state == .cannotConnectNow:
-            unansweredSince = nil
+            (unansweredSince, refusesUntil) = (nil, Deadline.after(PostgresPoller.steady))
             return remember(closed(postmaster))
         case .server(let state) where state.isAuthorization || state == .tooManyConnections:
             // Postgres is alive but refuses the agent. That is for the operator to repair, and no reason to

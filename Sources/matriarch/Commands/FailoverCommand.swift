@@ -11,7 +11,7 @@ struct FailoverCommand: Subcommand {
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
     private static let regionMoveTimeout = Duration.seconds(120)
     private static let listeningTime = Duration.seconds(3)
-    private static let pollInterval = Duration.milliseconds(50)
+    private static let pollInterval = Duration.milliseconds(100)
     let conversation: Conversation
 
     func run() -> ExitCode {

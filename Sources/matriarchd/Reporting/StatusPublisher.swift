@@ -37,7 +37,8 @@ final class StatusPublisher {
     private var events: [LoggedEvent] = []
     /// The other members' events, as last gathered.
     private var heard: [LoggedEvent] = []
-    private var news: [any ShownEvent] = []
+    private var shown: [any ShownEvent] = []
+    private var news: @Sendable () -> [any ShownEvent] = { [] }
     /// Called from any thread while somebody looks at the page.
     var onLook: (@Sendable () -> Void)?
     /// Called once, when a report is published that no check fails for lack of knowledge.
@@ -91,6 +92,7 @@ final class StatusPublisher {
     /// Takes the newest events of this node.
     func show(_ newest: [LoggedEvent]) {
         events = newest.suffix(StatusPublisher.eventLimit)
+        shown = events
         tellNews()
     }
 
@@ -102,15 +104,24 @@ final class StatusPublisher {
         published.value.news = news
     }
 
+    /// Folding takes milliseconds, which a failover must not spend at each of its events.
     private func tellNews() {
-        news = HistoryEntry.folded(LoggedEvent.merged([events, heard])).map { entry in
-            switch entry {
-            case .event(let event): return event
-            case .story(let story):
-                var event = story.opening
-                event.text = story.text
-                return event
-            }
+        let folded = Published<[any ShownEvent]?>(nil)
+        news = { [histories = [events, heard]] in
+            if let known = folded.value { return known }
+            let news = HistoryEntry.folded(LoggedEvent.merged(histories)).map(StatusPublisher.event)
+            folded.value = news
+            return news
+        }
+    }
+
+    private static func event(_ entry: HistoryEntry) -> LoggedEvent {
+        switch entry {
+        case .event(let event): return event
+        case .story(let story):
+            var event = story.opening
+            event.text = story.text
+            return event
         }
     }
 
@@ -175,7 +186,7 @@ final class StatusPublisher {
             document.map { StatusPublisher.config(of: $0, timings, isPaused: isPaused) }
         }
         report.leaseSeconds = Double(lease.milliseconds) / 1000
-        report.events = events
+        report.events = shown
         report.news = news
         report.onLook = onLook
         report.port = port

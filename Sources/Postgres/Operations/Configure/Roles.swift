@@ -122,7 +122,9 @@ struct Roles {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
         let role = credentials.replicationRole
-        if acceptsReplicationPassword(credentials) == false {
+        let worked = acceptsReplicationPassword(credentials)
+        if worked == true { return context.verified.note(found) }
+        if worked == false {
             let verifier = try session.verifier(of: credentials.replicationPassword, for: role)
             try alter(session, "alter role %I password %L", [role, verifier])
             if context.verified.hasWorked(found) {

@@ -41,7 +41,9 @@ struct SettingsReload {
     ///   postmaster was still signalling the others; this one could only begin when all had been signalled.
     func awaitSyncStandbys(_ expected: String) throws -> Session {
         try awaitSyncStandbys(expected) { try context.openSession() }
-        return try context.openSession()
+        let session = try context.openSession()
+        context.statusQuery.keep(session)
+        return session
     }
 
     /// Waits until the session that `witness` returns shows this `synchronous_standby_names`.

@@ -58,6 +58,7 @@ struct Shutdown {
 
     private func awaitEnd(hurrying stragglers: inout Stragglers, until deadline: Int64) throws {
         var nextLook = Deadline.after(Stragglers.gracePeriod)
+        let postmaster = try ProcessTable.entry(stragglers.postmaster).flatMap { try ProcessHandle($0) }
         while try context.guardEndpoint.state().postmaster != nil {
             guard !Deadline.isPast(deadline) else {
                 throw PostgresError(
@@ -69,7 +70,10 @@ struct Shutdown {
                 for text in stragglers.hurry() { context.note(text) }
                 nextLook = Deadline.after(Stragglers.interval)
             }
-            Deadline.pause(.milliseconds(5))
+            // Once the postmaster has ended, the guard only has to collect its children.
+            if postmaster?.waitUntilGone(until: Deadline.after(Stragglers.glance / 4)) != false {
+                Deadline.pause(.milliseconds(2))
+            }
         }
     }
 }

@@ -29,7 +29,7 @@ struct Stragglers {
     /// A stop that takes less is left alone.
     static let gracePeriod = Duration.seconds(1)
     static let interval = Duration.milliseconds(250)
-    private static let glance = Duration.milliseconds(100)
+    static let glance = Duration.milliseconds(100)
     /// How long a walsender may send nothing, and then not end.
     private static let stall: Int64 = 1_000_000_000
 
