@@ -25,7 +25,10 @@ int clinux_accept(int listener, struct sockaddr *address, socklen_t *length) {
 
 int clinux_pipe(int ends[2]) { return pipe2(ends, O_CLOEXEC); }
 
-void clinux_map_blocks_from(int bytes) { mallopt(M_MMAP_THRESHOLD, bytes); }
+void clinux_limit_heap(int mapped_from_bytes, int arenas) {
+    mallopt(M_MMAP_THRESHOLD, mapped_from_bytes);
+    mallopt(M_ARENA_MAX, arenas);
+}
 
 int clinux_pidfd_open(pid_t pid) { return (int)syscall(SYS_pidfd_open, pid, 0); }
 

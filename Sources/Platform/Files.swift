@@ -10,9 +10,10 @@ public enum Files {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }
         defer { close(fd) }
         var bytes: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: min(limit + 1, 64 * 1024))
+        let chunk = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: min(limit + 1, 64 * 1024))
+        defer { chunk.deallocate() }
         while true {
-            let count = try system("read", path) { Glibc.read(fd, &chunk, chunk.count) }
+            let count = try system("read", path) { Glibc.read(fd, chunk.baseAddress, chunk.count) }
             if count == 0 { return bytes }
             bytes.append(contentsOf: chunk[..<count])
             if bytes.count > limit {

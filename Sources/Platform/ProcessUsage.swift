@@ -18,11 +18,11 @@ public enum ProcessUsage {
         return pages * sysconf(Int32(_SC_PAGESIZE))
     }
 
-    /// From now on large blocks go back to the kernel when they are freed.
+    /// From now on large blocks go back to the kernel when they are freed, and threads share their heaps.
     ///
     /// Left alone, glibc takes the largest block freed so far for a usual size and keeps twice that for good
     /// (mallopt(3), M_MMAP_THRESHOLD): one WAL segment would triple the agent.
-    public static func keepNoLargeBlocks() { clinux_map_blocks_from(128 << 10) }
+    public static func keepHeapSmall() { clinux_limit_heap(128 << 10, 2) }
 
     /// Allows this process as many descriptors as it may ask for.
     ///

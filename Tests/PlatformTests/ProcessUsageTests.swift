@@ -7,7 +7,7 @@ import Testing
     @Test(.enabled(if: getenv("MATRIARCH_SANITIZE") == nil, "sanitizers have a malloc of their own"))
     func largeBlocksGoBackToTheKernel() async {
         await #expect(processExitsWith: .success) {
-            ProcessUsage.keepNoLargeBlocks()
+            ProcessUsage.keepHeapSmall()
             let before = try #require(ProcessUsage.residentBytes)
             for _ in 0..<3 {
                 let segment = try #require(malloc(16 << 20))

@@ -27,8 +27,8 @@
 int clinux_accept(int listener, struct sockaddr *address, socklen_t *length);
 /// A close-on-exec pipe; `ends[0]` reads.
 int clinux_pipe(int ends[2]);
-/// From this size on malloc maps each block by itself, and free unmaps it.
-void clinux_map_blocks_from(int bytes);
+/// From this size on malloc maps each block by itself, and free unmaps it. Threads share so many arenas.
+void clinux_limit_heap(int mapped_from_bytes, int arenas);
 int clinux_pidfd_open(pid_t pid);
 int clinux_pidfd_send_signal(int pidfd, int signal_number);
 /// Who is at the other end of a unix socket, as it was when the connection was made.

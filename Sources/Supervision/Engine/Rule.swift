@@ -30,7 +30,7 @@ extension Rule {
     /// A rule by which the primary proposes a change of the document.
     ///
     /// - Parameters:
-    ///   - find: returns the next thing to change; nil when there is none.
+    ///   - find: returns the next thing to change; nil when there is none. A key path would copy the node.
     ///   - change: changes the document and returns the text of the event.
     static func primaryChange<Matter>(
         _ name: String, why: String, _ find: @escaping @Sendable (Node) -> Matter?,

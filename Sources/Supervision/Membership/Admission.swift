@@ -5,7 +5,7 @@ import Consensus
 extension Rule {
     static let admit = primaryChange(
         "admit", why: "A node with the cluster's secret and name is admitted as a non-voting member.",
-        \.nextAdmission
+        { $0.nextAdmission }
     ) { document, member in
         document = document.admitting(member)
         return "\(member.id) joins (\(member.address), \(member.region))"
@@ -13,7 +13,7 @@ extension Rule {
 
     static let redescribe = primaryChange(
         "redescribe", why: "A member's address, region and tags are recorded as the member reports them.",
-        \.nextDescription
+        { $0.nextDescription }
     ) { document, member in
         document = document.redescribing(member)
         let tags = member.tags.isEmpty ? "" : ", tags \(member.tags.joined(separator: ", "))"

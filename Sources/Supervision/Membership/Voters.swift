@@ -4,7 +4,7 @@ extension Rule {
     static let retireInstance = primaryChange(
         "retire-instance",
         why: "A voter that lost its state directory is removed from the voters before it rejoins.",
-        \.retiringVoters
+        { $0.retiringVoters }
     ) { document, voters in
         document.voters = Voters(document.voters.current, next: voters)
         return "a voter came back without its state directory and leaves the voters"
@@ -12,12 +12,12 @@ extension Rule {
 
     static let shrinkVoters = primaryChange(
         "shrink-voters", why: "A member that may no longer vote is replaced among the voters.",
-        \.shrunkVoters,
+        { $0.shrunkVoters },
         changeVoters)
 
     static let removeMember = primaryChange(
         "remove-member", why: "A member that is being removed leaves the cluster once it has no vote.",
-        \.nextRemoval
+        { $0.nextRemoval }
     ) { document, member in
         document = document.removing(member)
         return "\(member) is removed from the cluster"
@@ -25,7 +25,7 @@ extension Rule {
 
     static let growVoters = primaryChange(
         "grow-voters", why: "The voters are the largest odd set of valid members of the primary region.",
-        \.grownVoters, changeVoters)
+        { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {
         document.voters = Voters(document.voters.current, next: next)

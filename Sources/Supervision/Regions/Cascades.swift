@@ -12,7 +12,7 @@ extension Rule {
     static let changeCascades = primaryChange(
         "change-cascades",
         why: "A standby tagged replicatefrom streams from that member while that streams from the primary.",
-        \.nextCascades
+        { $0.nextCascades }
     ) { document, change in
         document.cascades = change.cascades
         return change.text

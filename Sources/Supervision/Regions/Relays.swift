@@ -11,7 +11,7 @@ extension Rule {
     static let changeRelays = primaryChange(
         "change-relays",
         why: "Standbys in a remote region cascade from one of them, so that WAL is sent there only once.",
-        \.nextRelays
+        { $0.nextRelays }
     ) { document, change in
         document.relays = change.relays
         return change.text

@@ -35,7 +35,8 @@ extension Node {
     /// Nil when the member should not serve reads.
     private func readableReport(of member: Member, within maximumLag: UInt64) -> MemberReport? {
         guard member.kind == .data, !member.isLeaving, !member.tags.contains("noloadbalance"),
-            isReachable(member.id), let primary = peers.lastPrimary,
+            isReachable(member.id), member.id != me || memberRole == .replica,
+            let primary = peers.lastPrimary,
             let report = member.id == me ? ownReport() : report(of: member.id)?.report
         else { return nil }
         guard report.state == .started, report.role == .replica, report.dataState == .valid,

@@ -78,7 +78,7 @@ extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
         why: "While the stage of TLS moves, only its address may tell a standby from a client.",
-        \.needsAliasesForTLS
+        { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
         return "the proxies tell Postgres their clients' addresses while TLS changes"
@@ -87,7 +87,7 @@ extension Rule {
     static let enforceAddresses = primaryChange(
         "enforce-addresses",
         why: "Rules that depend on addresses come into force after the proxies have begun to use aliases.",
-        \.unaliasedAfterWaiting
+        { $0.unaliasedAfterWaiting }
     ) { document, members in
         document.endPassage(unaliased: members)
         let text = "the new access rules come into force"
@@ -98,7 +98,8 @@ extension Rule {
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "A member's address is refused only until its proxy is known to use aliases.", \.nextUnaliased
+        why: "A member's address is refused only until its proxy is known to use aliases.",
+        { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
         document.unaliased = members
@@ -107,7 +108,7 @@ extension Rule {
 
     static let endAliases = primaryChange(
         "end-aliases", why: "The proxies connect directly when no member has rules that depend on addresses.",
-        \.areAliasesNeedless
+        { $0.areAliasesNeedless }
     ) { document, _ in
         document.endPassage(unaliased: [])
         return "no member has access rules that depend on addresses"

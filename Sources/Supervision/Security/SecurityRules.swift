@@ -6,7 +6,7 @@ extension Rule {
     static let noteCertificates = primaryChange(
         "note-certificates",
         why: "A standby must know whether its source presents the agents' certificate or an operator's.",
-        \.nextOwnCertificates
+        { $0.nextOwnCertificates }
     ) { document, members in
         document.secure { $0.ownCertificates = members }
         let names = members.isEmpty ? "no member" : members.map(\.name).joined(separator: ", ")
@@ -15,7 +15,7 @@ extension Rule {
 
     static let stepTLS = primaryChange(
         "step-tls", why: "TLS is turned on or off by stages, each of which all members take first.",
-        \.nextTLSStage
+        { $0.nextTLSStage }
     ) { document, stage in
         document.secure { $0.tls = stage }
         return "TLS between the members is now \(stage.rawValue)"
@@ -23,7 +23,7 @@ extension Rule {
 
     static let retireKeys = primaryChange(
         "retire-keys", why: "The former secret is valid only for members that lack the new one.",
-        \.nextBehind
+        { $0.nextBehind }
     ) { document, behind in
         document.secure { security in
             security.behind = behind
@@ -39,7 +39,7 @@ extension Rule {
     static let retirePasswords = primaryChange(
         "retire-passwords",
         why: "Former replication passwords are kept until every standby has replayed the new one.",
-        \.isPasswordEverywhere
+        { $0.isPasswordEverywhere }
     ) { document, _ in
         document.secure { $0.formerReplicationPasswords = [] }
         return "all members have the new password of the replication role"

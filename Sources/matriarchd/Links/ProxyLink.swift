@@ -150,7 +150,7 @@ final class ProxyLink {
     /// The agent calls this after every step of the node.
     ///
     /// - Parameter others: the other standbys, which also get cancel requests.
-    func routeReads(to nearest: Member?, others: [Member]) {
+    func routeReads(to nearest: Member?, others: @autoclosure () -> [Member]) {
         followSecurity()
         let isRenewal = nearest?.address == standby?.address && nearest?.postgresPort == standby?.postgresPort
         let now = BootClock.now()
@@ -161,7 +161,7 @@ final class ProxyLink {
             epoch: 0, host: nearest.address, port: nearest.postgresPort,
             validUntil: Instant(nanoseconds: now) + lease)
         guard case .route(var reads)? = order(way) else { return }
-        reads.others = others.compactMap { address($0.address, $0.postgresPort) }
+        reads.others = others().compactMap { address($0.address, $0.postgresPort) }
         send(.route(reads), for: .reads)
     }
 

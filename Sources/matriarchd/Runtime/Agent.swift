@@ -32,6 +32,7 @@ final class Agent {
     let states: StateWriter
     private let directory: StateDirectory
     private var differences: LocalDifferences
+    private var comparedVersion: Version?
     private var waiting: [NodeEvent] = []
     private var isStepping = false
     private var lastOpenPrimary: MemberID?
@@ -99,7 +100,7 @@ final class Agent {
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
-        followSecret()
+        secrets?.follow(node.linkSecurity, committed: node.document)
         publisher.show(journal.newest)
     }
 
@@ -120,29 +121,34 @@ final class Agent {
             for effect in local.node.step(next, at: Agent.now()) { perform(effect) }
         }
         isStepping = false
-        followSecret()
-        writeProbe.want(local.node.wantsWriteProbe)
-        poller.lookClosely(local.node.wantsCloseLook)
-        poller.note(isQuorum: local.node.document?.durability.isQuorum == true)
-        health.want(local.node.wantsHealthProbes)
-        let standby = local.node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
-        proxyLink?.routeReads(to: standby, others: local.node.heardStandbys(besides: standby))
-        rearm()
-        publisher.publish(local.node, at: Agent.now())
-        if let document = local.node.document { credentialFiles.follow(document.credentials) }
-        hooks.note(local.node.roleForOthers, local.configuration, term: local.node.term)
-        reportDifferences()
+        follow(local.node)
         helpers.backups.follow()
         helpers.verifier.follow()
         helpers.schedule.follow()
-        gatherNewsOfNewPrimary()
     }
 
-    private func followSecret() { secrets?.follow(local.node.linkSecurity, committed: local.node.document) }
+    /// Brings the probes, the proxy, the timer and the reports in line with the node. Reading the node from
+    /// its holder copies it, so that is done once.
+    private func follow(_ node: Node) {
+        rearm(for: node.nextWake)
+        secrets?.follow(node.linkSecurity, committed: node.document)
+        writeProbe.want(node.wantsWriteProbe)
+        poller.lookClosely(node.wantsCloseLook)
+        poller.note(isQuorum: node.document?.durability.isQuorum == true)
+        health.want(node.wantsHealthProbes)
+        let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
+        proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
+        publisher.publish(node, at: Agent.now())
+        if let document = node.document { credentialFiles.follow(document.credentials) }
+        hooks.note(node.roleForOthers, local.configuration, term: node.term)
+        reportDifferences(in: node.hard.committed)
+        gatherNews(ofPrimary: node.openPrimary)
+    }
 
-    private func reportDifferences() {
-        guard let document = local.node.document else { return }
-        for difference in differences.news(document) {
+    private func reportDifferences(in entry: Entry<ClusterDocument>?) {
+        guard let entry, entry.version != comparedVersion else { return }
+        comparedVersion = entry.version
+        for difference in differences.news(entry.document) {
             tell(.settingDiffers, difference.level, difference.text)
         }
     }
@@ -163,8 +169,7 @@ final class Agent {
     }
 
     /// Gathers them also after each change of primary, so that the page shows a failover when it is loaded.
-    private func gatherNewsOfNewPrimary() {
-        let primary = local.node.openPrimary
+    private func gatherNews(ofPrimary primary: MemberID?) {
         defer { lastOpenPrimary = primary }
         guard primary != nil, primary != lastOpenPrimary, !isGatheringDue else { return }
         isGatheringDue = true
@@ -195,9 +200,9 @@ final class Agent {
         local.node.reload(settings)
     }
 
-    private func rearm() {
+    private func rearm(for wake: Instant) {
         if let timer { loop.cancel(timer) }
-        timer = loop.at(local.node.nextWake.nanoseconds) { [unowned self] in
+        timer = loop.at(wake.nanoseconds) { [unowned self] in
             timer = nil
             feed(.tick)
         }

@@ -81,7 +81,7 @@ enum Program {
 
     private static func serve(_ asked: AgentArguments) -> Int32 {
         configured(by: sources(asked)) { configuration, notices in
-            ProcessUsage.keepNoLargeBlocks()
+            ProcessUsage.keepHeapSmall()
             Log.writeJSON(configuration.logFormat == .json)
             for notice in notices { Log.notice("\(notice)") }
             let code = Service(configuration, asked).run()
