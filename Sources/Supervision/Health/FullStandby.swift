@@ -64,7 +64,9 @@ extension Node {
     }
 
     fileprivate var isStuckOnFullDisk: Bool {
-        hasFullDisk && (postgres.state == .stopped || health.isCutOff && !isStreaming) && hasUsableData
+        // A paused or delayed standby may be the operator's way back, and makes room when it replays.
+        let isStarved = health.isCutOff && !isStreaming && postgres.report?.unpromotable == nil
+        return hasFullDisk && (postgres.state == .stopped || isStarved) && hasUsableData
             && !isLeader && !isPrimaryOnRecord
             && hasOpenLineage && isSourceReachable && !isHeldFrozen && !isPaused && !isReserve
     }

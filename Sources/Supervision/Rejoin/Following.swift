@@ -119,8 +119,8 @@ extension Rule {
         applies: { _ in true },
         action: { node in
             if node.postgres.report?.streaming != true {
-                return .wait(
-                    node.hasFullDisk ? "its disk is full" + Node.fullDiskAdvice : "not streaming yet")
+                let advice = node.postgres.report?.unpromotable == nil ? Node.fullDiskAdvice : ""
+                return .wait(node.hasFullDisk ? "its disk is full" + advice : "not streaming yet")
             }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)
         })
