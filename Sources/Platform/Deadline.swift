@@ -1,5 +1,4 @@
 internal import CLinux
-internal import Glibc
 
 /// Times of `BootClock` from now on.
 public enum Deadline {

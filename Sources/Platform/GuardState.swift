@@ -18,8 +18,6 @@ public struct GuardState: Hashable, Sendable {
         public let code: Int32
         /// When, on `BootClock`.
         public let at: Int64
-        /// A clean shutdown: the WAL ends with a shutdown checkpoint.
-        public var isClean: Bool { code == 0 }
     }
 
     public let mode: Mode

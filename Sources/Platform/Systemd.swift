@@ -1,5 +1,4 @@
 internal import CSystemd
-internal import Glibc
 
 /// Talking to the service manager; without one every call does nothing.
 public enum Systemd {

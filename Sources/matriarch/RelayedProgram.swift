@@ -1,6 +1,5 @@
 import Glibc
 import Platform
-import Postgres
 
 /// Runs a client of Postgres with a socket of its own, whose connections the agents carry to the primary.
 struct RelayedProgram {

@@ -234,7 +234,7 @@ import Testing
         try node.run(client, primaryUntil: inSeconds(60))
         #expect(try client.expectDone(.stop(.fast, boundMilliseconds: 30_000)).ending == .stop)
         let state = try client.expectEvent(.exited)
-        #expect(state.exit?.isClean == true)
+        #expect(state.exit?.code == 0)
         #expect(state.killedAt == nil)
         // The agent gives the right back itself.
         #expect(state.mode == .primary)
@@ -292,7 +292,7 @@ import Testing
         for ignored in [SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE] { try node.process.signal(ignored) }
         try client.expectDone(.state)
         try node.process.signal(SIGTERM)
-        #expect(try client.expectEvent(.exited).exit?.isClean == true)
+        #expect(try client.expectEvent(.exited).exit?.code == 0)
         #expect(node.process.wait(until: inSeconds(30)) == .status(0))
         #expect(try node.processes.isEmpty)
     }

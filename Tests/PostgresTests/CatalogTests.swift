@@ -105,9 +105,6 @@ struct MadeUpArchive {
         catalog = try archive.catalog()
         #expect(catalog.failure == nil && catalog.gaps.count == 1)
         #expect(catalog.spans.map { $0.from.time...$0.to.time } == [311...600, 911...1100])
-        let times: [Int64] = [310, 311, 410, 411, 600, 601, 911, 1101]
-        let chosen = times.map { catalog.choice(forTime: $0)?.backup.label }
-        #expect(chosen == [nil, "3", "3", "4", "4", nil, "9", nil])
         let places = [archive.lsn(3, 0xFF), archive.lsn(4, 0xFF), archive.lsn(4, 0x100), archive.lsn(8, 8)]
         #expect(places.map { catalog.choice(forLSN: $0)?.backup.label } == [nil, "3", "4", nil])
         #expect(catalog.latestChoice?.backup.label == "9")

@@ -73,15 +73,15 @@ import Testing
                 let good = try Files.readText(path)
                 try Files.replaceDurably(path, Array("max_wal_sizes = '4GB'\n".utf8) + good.utf8)
                 let probe = try ConnectionProbe(instance: a.postgres)
-                defer { probe.stop() }
+                defer { probe.thread.stop() }
                 try probe.start()
-                probe.want(true)
+                probe.thread.want(true)
                 _ = try waitFor("it says what is wrong and where") {
-                    probe.now.finding.advice?.contains("max_wal_sizes") == true
-                        && probe.now.finding.advice?.contains("line 1") == true ? true : nil
+                    probe.thread.now.finding.advice?.contains("max_wal_sizes") == true
+                        && probe.thread.now.finding.advice?.contains("line 1") == true ? true : nil
                 }
                 try Files.replaceDurably(path, Array(good.utf8))
-                _ = try waitFor("it is well again") { probe.now.finding.advice == nil ? true : nil }
+                _ = try waitFor("it is well again") { probe.thread.now.finding.advice == nil ? true : nil }
             }
         }
     }

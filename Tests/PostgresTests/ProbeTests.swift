@@ -16,12 +16,12 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 let probe = try ConnectionProbe(instance: a.postgres)
-                defer { probe.stop() }
+                defer { probe.thread.stop() }
                 try probe.start()
-                #expect(!probe.now.isExpected)
-                probe.want(true)
-                let first = try waitFor("a probe passes") { probe.now.finding.passedAt }
-                #expect(probe.now.finding.advice == nil)
+                #expect(!probe.thread.now.isExpected)
+                probe.thread.want(true)
+                let first = try waitFor("a probe passes") { probe.thread.now.finding.passedAt }
+                #expect(probe.thread.now.finding.advice == nil)
 
                 // Users have one slot, and somebody sits in it.
                 _ = try a.sql("alter system set max_connections = 7")
@@ -30,7 +30,7 @@ import Testing
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
                 let user = try a.open()
                 _ = try waitFor("it says that users have no slot left") {
-                    probe.now.finding.advice?.contains("all 1 connection slots for users are taken")
+                    probe.thread.now.finding.advice?.contains("all 1 connection slots for users are taken")
                 }
                 withExtendedLifetime(user) {}
 
@@ -41,9 +41,9 @@ import Testing
                 let postmaster = try #require(Postmaster.find(a.postgres))
                 #expect(kill(postmaster.entry.pid, SIGHUP) == 0)
                 _ = try waitFor("it says that the agent is refused") {
-                    probe.now.finding.advice?.contains("refuses the agent's own role (28000")
+                    probe.thread.now.finding.advice?.contains("refuses the agent's own role (28000")
                 }
-                let refused = try #require(probe.now.finding.passedAt)
+                let refused = try #require(probe.thread.now.finding.passedAt)
                 #expect(refused > first)
                 try Files.replaceDurably(hba, Array(rules.utf8))
                 #expect(kill(postmaster.entry.pid, SIGHUP) == 0)
@@ -52,14 +52,14 @@ import Testing
                 let stopped = BootClock.now()
                 let twice = Deadline.after(ConnectionProbe.interval * 2)
                 _ = try waitFor("two probes should have passed") { Deadline.isPast(twice) ? true : nil }
-                #expect(probe.now.isExpected)
-                #expect(try #require(probe.now.finding.passedAt) < stopped)
+                #expect(probe.thread.now.isExpected)
+                #expect(try #require(probe.thread.now.finding.passedAt) < stopped)
                 #expect(kill(postmaster.entry.pid, SIGCONT) == 0)
                 _ = try waitFor("a probe passes again") {
-                    (probe.now.finding.passedAt ?? 0) > stopped ? true : nil
+                    (probe.thread.now.finding.passedAt ?? 0) > stopped ? true : nil
                 }
-                probe.want(false)
-                _ = try waitFor("none is expected any more") { probe.now.isExpected ? nil : true }
+                probe.thread.want(false)
+                _ = try waitFor("none is expected any more") { probe.thread.now.isExpected ? nil : true }
             }
         }
     }
@@ -76,28 +76,28 @@ import Testing
             dataDirectory: disk.path, binDirectory: Programs.binaries, runtimeDirectory: directory.path,
             socketDirectory: directory.path, port: 1, listenAddresses: "", clusterName: "", adminRole: "")
         let probe = try StorageProbe(instance: postgres)
-        defer { probe.stop() }
+        defer { probe.thread.stop() }
         try probe.start()
-        _ = try waitFor("the room is known") { probe.now.finding.freeBytes }
-        #expect(probe.now.finding.passedAt == nil)
+        _ = try waitFor("the room is known") { probe.thread.now.finding.freeBytes }
+        #expect(probe.thread.now.finding.passedAt == nil)
         #expect(!Files.exists(probe.file), "nothing is written before there is a Postgres")
-        probe.want(true)
-        _ = try waitFor("a probe passes") { probe.now.finding.passedAt }
+        probe.thread.want(true)
+        _ = try waitFor("a probe passes") { probe.thread.now.finding.passedAt }
 
         try disk.hang()
         defer { try? disk.goOn() }
         var silence = Silence()
         _ = try waitFor("the watcher sees a silence", every: .milliseconds(100)) {
-            let (finding, isExpected) = probe.now
+            let (finding, isExpected) = probe.thread.now
             silence.look(
                 passed: finding.passedAt.map(Instant.init(nanoseconds:)), isExpected: isExpected,
                 at: Instant(nanoseconds: BootClock.now()))
             return silence.length > .seconds(3) ? true : nil
         }
         // Nobody wants it any more, and still it hangs.
-        probe.want(false)
-        #expect(probe.now.isExpected)
+        probe.thread.want(false)
+        #expect(probe.thread.now.isExpected)
         try disk.goOn()
-        _ = try waitFor("it came to its end") { probe.now.isExpected ? nil : true }
+        _ = try waitFor("it came to its end") { probe.thread.now.isExpected ? nil : true }
     }
 }

@@ -21,7 +21,7 @@ import Testing
                 try probe.start()
                 #expect(heard.withLock(\.count) == 0)
                 let start = BootClock.now()
-                probe.want(true)
+                probe.thread.want(true)
                 _ = try waitFor("two probes pass") { heard.withLock { $0.count } >= 2 ? true : nil }
                 #expect(heard.withLock { $0.allSatisfy { $0 ?? 0 >= start } })
 
@@ -44,8 +44,8 @@ import Testing
 
                 try a.kill()
                 _ = try waitFor("it failed") { heard.withLock { $0.last == .some(nil) } ? true : nil }
-                probe.want(false)
-                probe.stop()
+                probe.thread.want(false)
+                probe.thread.stop()
             }
         }
     }

@@ -132,12 +132,6 @@ public struct BackupCatalog: Hashable, Sendable {
         return gaps.first { $0.to > last.start }
     }
 
-    /// The backup from which a restore to `time` has the least to replay; nil outside the spans.
-    public func choice(forTime time: Int64) -> (backup: Backup, span: Span)? {
-        guard let span = spans.last(where: { $0.from.time <= time && time <= $0.to.time }) else { return nil }
-        return backups(in: span).last { $0.ended < time }.map { ($0, span) }
-    }
-
     public func choice(forLSN lsn: LSN) -> (backup: Backup, span: Span)? {
         guard let span = spans.last(where: { $0.from.lsn <= lsn && lsn <= $0.to.lsn }) else { return nil }
         return backups(in: span).last { $0.stop <= lsn }.map { ($0, span) }

@@ -25,8 +25,6 @@ public struct VerifyNews: Hashable, Codable, Sendable {
     public init(member: String, refusal: String? = nil, isLasting: Bool = false) {
         (self.member, self.refusal, self.isLasting) = (member, refusal, isLasting)
     }
-
-    public var hasEnded: Bool { result != nil || refusal != nil }
 }
 
 /// The restore test of one member: restores the newest backup beside the data directory, replays to the

@@ -1,5 +1,4 @@
 internal import Platform
-internal import Postgres
 
 /// Other software that starts and promotes Postgres.
 enum Manager: CaseIterable {

@@ -1,5 +1,4 @@
 internal import Platform
-internal import Postgres
 
 /// A running Patroni or repmgrd on this machine, and the data directory that its configuration names.
 struct ManagerProcess {

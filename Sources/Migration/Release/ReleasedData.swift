@@ -1,5 +1,3 @@
-internal import Consensus
-internal import Glibc
 internal import Platform
 public import Postgres
 internal import Supervision

@@ -1,5 +1,4 @@
 internal import CLinux
-internal import Glibc
 package import Platform
 
 /// A range of IPv4 or IPv6 addresses with a common prefix.

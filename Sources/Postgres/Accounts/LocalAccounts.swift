@@ -1,4 +1,3 @@
-internal import Platform
 public import Supervision
 
 /// Carries one request out on the local Postgres, as the agent's role over the unix socket.

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Platform
 
 /// The paths and fixed settings of the local Postgres: all that is known of it before it runs.

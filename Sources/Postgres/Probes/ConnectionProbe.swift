@@ -1,4 +1,3 @@
-internal import Glibc
 public import Platform
 
 /// Opens a new session over the unix socket now and then, as the agent's own role, for which connections are
@@ -25,7 +24,8 @@ public final class ConnectionProbe: Sendable {
     }
 
     private let instance: PostgresInstance
-    private let thread: ProbeThread<Finding>
+    /// Wanted while a Postgres runs.
+    public let thread: ProbeThread<Finding>
 
     public init(instance: PostgresInstance) throws(SystemError) {
         self.instance = instance
@@ -38,15 +38,6 @@ public final class ConnectionProbe: Sendable {
             isWanted ? probe(before) : Finding(passedAt: before.passedAt)
         }
     }
-
-    /// Ends the thread after its current probe.
-    public func stop() { thread.stop() }
-
-    /// Says whether a Postgres runs. Any thread may call this.
-    public func want(_ isWanted: Bool) { thread.want(isWanted) }
-
-    /// Any thread may read this.
-    public var now: (finding: Finding, isExpected: Bool) { thread.now }
 
     private func probe(_ before: Finding) -> Finding {
         let began = BootClock.now()

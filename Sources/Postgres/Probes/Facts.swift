@@ -1,4 +1,3 @@
-internal import Consensus
 internal import Supervision
 
 /// What one statement tells of a running Postgres, whichever role it has.

@@ -3,7 +3,7 @@ internal import Synchronization
 
 /// One probe at regular times on a thread of its own. One that hangs is waited for and never doubled: nothing
 /// else in the agent waits with it.
-final class ProbeThread<Finding: Sendable>: Sendable {
+public final class ProbeThread<Finding: Sendable>: Sendable {
     private struct State {
         var finding: Finding
         var isUnderWay = false
@@ -56,7 +56,7 @@ final class ProbeThread<Finding: Sendable>: Sendable {
     }
 
     /// Whether there is something to probe. From any thread.
-    func want(_ isWanted: Bool) {
+    public func want(_ isWanted: Bool) {
         let isNew = state.withLock { state in
             defer { state.isWanted = isWanted }
             return isWanted != state.isWanted
@@ -65,13 +65,13 @@ final class ProbeThread<Finding: Sendable>: Sendable {
     }
 
     /// Ends the wait for the next probe. From any thread.
-    func wake() {
+    public func wake() {
         // If the queue is full, a wake-up is pending already.
         _ = bell.push(true)
     }
 
     /// What the newest probe that ended found, and whether one should end by and by. From any thread.
-    var now: (finding: Finding, isExpected: Bool) {
+    public var now: (finding: Finding, isExpected: Bool) {
         state.withLock { ($0.finding, $0.isWanted || $0.isUnderWay) }
     }
 }

@@ -17,7 +17,8 @@ public final class StorageProbe: Sendable {
     }
 
     private let instance: PostgresInstance
-    private let thread: ProbeThread<Finding>
+    /// Wanted while a Postgres of this cluster uses the directory: only then something is written in it.
+    public let thread: ProbeThread<Finding>
     private let page = [UInt8](repeating: 0x6D, count: 4096)
 
     public init(instance: PostgresInstance) throws(SystemError) {
@@ -29,16 +30,6 @@ public final class StorageProbe: Sendable {
     public func start() throws(SystemError) {
         try thread.start(name: "wal-probe") { [self] isWanted, before in probe(isWanted, before) }
     }
-
-    /// Ends the thread after its current probe.
-    public func stop() { thread.stop() }
-
-    /// Whether the directory is in use by a Postgres of this cluster: only then something is written in it.
-    /// From any thread.
-    public func want(_ isWanted: Bool) { thread.want(isWanted) }
-
-    /// Any thread may read this.
-    public var now: (finding: Finding, isExpected: Bool) { thread.now }
 
     private var directory: String { instance.data("pg_wal") }
 

@@ -20,7 +20,8 @@ public final class WriteProbe: Sendable {
 
     private let instance: PostgresInstance
     private let publish: @Sendable (Int64?, _ error: String?) -> Void
-    private let thread: ProbeThread<Void>
+    /// Wanted while this node is the open primary.
+    public let thread: ProbeThread<Void>
 
     /// - Parameter publish: called on the probe's thread with the `BootClock` time at which a probe that
     ///   passed had begun, or nil when one failed.
@@ -39,15 +40,6 @@ public final class WriteProbe: Sendable {
             if isWanted { probe(&kept.session) } else { kept.session = nil }
         }
     }
-
-    /// Ends the thread after its current probe.
-    public func stop() { thread.stop() }
-
-    /// Says whether this node is the open primary. Any thread may call this.
-    public func want(_ isWanted: Bool) { thread.want(isWanted) }
-
-    /// Begins the next probe as soon as the one that is under way ends. Any thread may call this.
-    public func hurry() { thread.wake() }
 
     private func probe(_ session: inout Session?) {
         let began = BootClock.now()

@@ -1,4 +1,3 @@
-internal import Consensus
 package import Platform
 package import Supervision
 

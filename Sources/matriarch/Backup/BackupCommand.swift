@@ -1,7 +1,6 @@
 import Backup
 import Control
 import Platform
-import Postgres
 
 /// `matriarch backup create` and `matriarch backup list`.
 struct BackupCommand: Subcommand {

@@ -3,7 +3,6 @@ import Config
 import Consensus
 import Control
 import Platform
-import Postgres
 import Supervision
 
 /// `matriarch backup configure`.

@@ -1,7 +1,5 @@
 import Backup
 import Control
-import Platform
-import Postgres
 import Supervision
 
 /// `matriarch backup verify`.

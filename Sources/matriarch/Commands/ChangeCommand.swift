@@ -1,6 +1,5 @@
 import Consensus
 import Control
-import Platform
 import Supervision
 
 /// Submits a change that the agent accepts at once, then polls the status until it shows the change.

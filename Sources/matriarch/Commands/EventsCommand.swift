@@ -1,6 +1,5 @@
 import Control
 import Platform
-import Supervision
 
 /// `matriarch events`.
 struct EventsCommand: Subcommand {

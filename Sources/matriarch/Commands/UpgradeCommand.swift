@@ -1,4 +1,3 @@
-import Consensus
 import Control
 import Platform
 import Postgres

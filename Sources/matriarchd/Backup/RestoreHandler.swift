@@ -1,6 +1,4 @@
 import Backup
-import Config
-import Consensus
 import Control
 import Platform
 import Postgres

@@ -1,9 +1,7 @@
 import Backup
-import Config
 import Consensus
 import Control
 import Platform
-import Postgres
 import Supervision
 
 /// `backup verify`, and the scheduled restore test: finds a member that makes the test, and follows it. Also

@@ -1,8 +1,6 @@
 import Backup
-import Config
 import Consensus
 import Platform
-import Postgres
 import Supervision
 
 /// One restore test on this member, from the primary's mark to the result in the document.

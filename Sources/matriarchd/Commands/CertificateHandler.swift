@@ -1,7 +1,6 @@
 import Consensus
 import Control
 import Issuing
-import Platform
 import Supervision
 
 /// `matriarch certificate authority`.

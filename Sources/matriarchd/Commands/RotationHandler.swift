@@ -1,7 +1,6 @@
 import Config
 import Control
 import Peers
-import Platform
 import Supervision
 
 /// Answers `secret rotate` and `password rotate`. The command line draws the new values, so that a request

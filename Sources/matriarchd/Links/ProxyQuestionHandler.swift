@@ -1,5 +1,3 @@
-import Config
-import Consensus
 import Platform
 import Postgres
 import Proxy
@@ -75,7 +73,7 @@ final class ProxyQuestionHandler {
     private func awaitReplication(_ answer: @escaping (ProxyAnswer) -> Void) {
         guard waiting.count < ProxyQuestionHandler.waitingLimit else { return }
         waiting.append((BootClock.now(), answer))
-        writeProbe.hurry()
+        writeProbe.thread.wake()
     }
 
     /// Tells within `stall` whether all that is committed by now is replicated.

@@ -2,7 +2,6 @@ import Config
 import FoundationEssentials
 import Migration
 import Platform
-import Postgres
 import Supervision
 
 /// The file in the state directory that says that this node is released, or is being released. It is written

@@ -5,7 +5,6 @@ import FoundationEssentials
 import Glibc
 import Migration
 import Platform
-import Postgres
 import Supervision
 
 /// `matriarchd --release`: releases this node by its state file, while no agent runs.

@@ -132,7 +132,7 @@ final class Agent {
     private func follow(_ node: Node) {
         rearm(for: node.nextWake)
         secrets?.follow(node.linkSecurity, committed: node.document)
-        writeProbe.want(node.wantsWriteProbe)
+        writeProbe.thread.want(node.wantsWriteProbe)
         poller.lookClosely(node.wantsCloseLook)
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
         health.want(node.wantsHealthProbes)

@@ -1,4 +1,3 @@
-import Consensus
 import Peers
 import Platform
 import Postgres

@@ -46,8 +46,8 @@ final class HealthWatch {
     }
 
     func want(_ isWanted: Bool) {
-        connection.want(isWanted)
-        storage.want(isWanted)
+        connection.thread.want(isWanted)
+        storage.thread.want(isWanted)
     }
 
     private func look() {
@@ -67,8 +67,8 @@ final class HealthWatch {
     }
 
     private func report(at now: Instant) -> HealthReport {
-        let (session, isSessionExpected) = connection.now
-        let (disk, isDiskExpected) = storage.now
+        let (session, isSessionExpected) = connection.thread.now
+        let (disk, isDiskExpected) = storage.thread.now
         connectionSilence.look(
             passed: session.passedAt.map(Instant.init(nanoseconds:)), isExpected: isSessionExpected, at: now)
         storageSilence.look(

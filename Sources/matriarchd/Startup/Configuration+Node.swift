@@ -1,9 +1,7 @@
 import Config
 import Consensus
 import Control
-import Glibc
 import Migration
-import Peers
 import Platform
 import Postgres
 import Supervision

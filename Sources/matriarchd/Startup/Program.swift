@@ -3,7 +3,6 @@ import Control
 import Glibc
 import Migration
 import Platform
-import Postgres
 
 /// Runs what the command line of `matriarchd` asks for, and returns the exit code.
 enum Program {

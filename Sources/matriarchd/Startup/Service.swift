@@ -1,11 +1,8 @@
 import Config
-import Consensus
-import Control
 import Glibc
 import HTTP
 import Peers
 import Platform
-import Postgres
 import Supervision
 
 /// The agent's process from start to exit: it builds the parts, connects them and runs the loop.

@@ -3,7 +3,6 @@ import Consensus
 import Control
 import FoundationEssentials
 import Glibc
-import Peers
 import Platform
 import Postgres
 import Supervision

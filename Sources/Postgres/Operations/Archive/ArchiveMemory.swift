@@ -1,5 +1,3 @@
-internal import Consensus
-internal import Platform
 internal import Supervision
 
 /// What one `ArchiveRound` leaves for the next. Without it a round only repeats work.

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Platform
 
 /// What a clone does about configuration files and certificates. The node's own stay where they are; the

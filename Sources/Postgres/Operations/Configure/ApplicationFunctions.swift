@@ -1,6 +1,3 @@
-internal import Platform
-internal import Supervision
-
 /// Installs the schema `matriarch` for applications, in the template and so in each database made from it.
 struct ApplicationFunctions {
     let context: OperationContext

@@ -1,5 +1,3 @@
-internal import Consensus
-internal import Platform
 internal import Supervision
 
 /// The slot by which a member keeps the WAL that the archive may lack

@@ -1,4 +1,3 @@
-internal import Platform
 internal import Supervision
 
 /// One round of slot maintenance: physical slots, the WAL that they keep, slot settings and copies of logical

@@ -1,5 +1,3 @@
-internal import Consensus
-internal import Platform
 internal import Supervision
 
 /// The physical slots that are kept here for the other members (protocol: Slots).

@@ -1,5 +1,3 @@
-internal import Consensus
-internal import Platform
 internal import Supervision
 
 /// Reads which logical slots exist on this server, for reports (protocol: Logical slots).

@@ -1,5 +1,4 @@
 internal import Platform
-internal import Supervision
 
 /// Ends client sessions between transactions before a planned stop (docs/internals/switchover.md: Stopping).
 struct Drain {
