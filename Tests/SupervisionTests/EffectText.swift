@@ -86,7 +86,8 @@ enum EffectText {
             "stop within \(bound.milliseconds) ms"
                 + (drain > .zero ? ", draining for \(drain.milliseconds) ms" : "")
                 + (dispensable.isEmpty ? "" : ", leaving behind \(dispensable.joined(separator: ","))")
-        case .freeze, .checkpoint: order.name
+        case .freeze: order.name
+        case .checkpoint(_, let warming): order.name + (warming.map { ", warming \($0.member)" } ?? "")
         case .follow(let upstream):
             "follow \(upstream.member) on timeline \(upstream.timeline) as \(upstream.applicationName)"
         case .promote(let plan):

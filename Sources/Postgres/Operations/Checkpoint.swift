@@ -5,6 +5,8 @@ internal import Supervision
 struct Checkpoint {
     /// The application name of the next primary; nil when this one stays.
     let successor: String?
+    /// The next primary's Postgres, which is prewarmed during the first checkpoint.
+    var warming: Upstream?
 
     /// A checkpoint that takes longer is not repeated: a switchover must begin within 30 s.
     private static let repeatTime = Duration.seconds(10)
@@ -23,7 +25,10 @@ struct Checkpoint {
         let session = try context.openSession()
         func checkpoint() throws { _ = try session.query("checkpoint", until: Deadline.after(.seconds(600))) }
         let limit = Deadline.after(Self.repeatTime)
+        let prewarm = warming.map { Prewarm($0, in: context) }
+        defer { prewarm?.finish() }
         try checkpoint()
+        if let bytes = prewarm?.finish() { Log.info("prewarmed the next primary", [("bytes", "\(bytes)")]) }
         guard let successor else { return }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)

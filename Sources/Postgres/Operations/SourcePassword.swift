@@ -41,8 +41,10 @@ struct SourcePassword {
         case .makeRoom(var plan):
             plan.source = plan.source.map { settled($0) }
             return .makeRoom(plan)
+        case .checkpoint(let successor, let warming):
+            return .checkpoint(successor: successor, warming: warming.map { settled($0) })
         case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .promote, .configure,
-            .tendSlots, .checkpoint, .archive, .upgrade:
+            .tendSlots, .archive, .upgrade:
             return order
         }
     }

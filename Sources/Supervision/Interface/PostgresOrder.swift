@@ -37,8 +37,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     /// Stage copies of the primary's logical slots. The next start of this standby's Postgres loads them.
     case fetchSlots(SlotFetchPlan)
     /// Run a checkpoint. With `successor`, the next primary's application name, switch to a new WAL segment
-    /// afterwards.
-    case checkpoint(successor: String? = nil)
+    /// afterwards. The Postgres at `warming` reads meanwhile what is in this one's shared buffers.
+    case checkpoint(successor: String? = nil, warming: Upstream? = nil)
     /// On the primary: archive what former primaries have left, and find how far the archive is complete.
     case archive(ArchivePlan)
     /// Free the disk space that the agent can do without, and find what takes the rest.

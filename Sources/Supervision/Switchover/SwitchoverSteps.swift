@@ -36,7 +36,10 @@ extension Rule {
         applies: { $0.switchover.run?.phase == .checkpointing && $0.jobs.checkpoint == nil },
         action: { node in
             let successor = node.switchover.run.flatMap { node.document?.member($0.target) }
-            return .order(.checkpoint(successor: successor?.synchronousName))
+            let warming = node.view.joiningUpstream.flatMap { own in
+                successor.map { node.redirecting(own, to: $0) }
+            }
+            return .order(.checkpoint(successor: successor?.synchronousName, warming: warming))
         })
 
     static let switchoverAwaitCheckpoint = Rule(
