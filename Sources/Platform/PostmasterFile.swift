@@ -21,6 +21,10 @@ public struct PostmasterFile {
     public var port: String? { line(4) }
     public var socketDirectory: String? { line(5) }
     public var listenAddress: String? { line(6) }
+    /// The ID of the System V segment, which follows its key.
+    public var sharedMemoryID: Int32? {
+        line(7)?.split(separator: " ").dropFirst().first.flatMap { Int32($0) }
+    }
     public var isReady: Bool { line(8)?.hasPrefix("ready") == true }
     public var isStopping: Bool { line(8)?.hasPrefix("stopping") == true }
 }

@@ -28,6 +28,7 @@ package struct TrialServer {
     ]
     private static let isolation = [
         ("listen_addresses", ""), ("unix_socket_directories", "."), ("fsync", "off"),
+        ("dynamic_shared_memory_type", "mmap"),
     ]
 
     package init(_ instance: PostgresInstance, within time: Duration = .seconds(8)) {
@@ -44,7 +45,7 @@ package struct TrialServer {
             })
         else { throw SystemError(call: "mkdtemp", code: errno, detail: instance.runtimeDirectory) }
         defer {
-            do { try Files.removeTree(directory) } catch {
+            do { try remove(directory) } catch {
                 Log.warning("the directory of a trial server is left", [("error", "\(error)")])
             }
         }
@@ -58,6 +59,19 @@ package struct TrialServer {
         let label = directory + "/backup_label"
         try system("mkfifo", label) { mkfifo(label, 0o600) }
         return try body(directory)
+    }
+
+    /// A postmaster that was killed leaves its lock file, its startup process and its System V segment. Only
+    /// a start in the same directory would take that segment away, and the kernel has 4096 of them.
+    private func remove(_ directory: String) throws {
+        if let lock = PostmasterFile(in: directory) {
+            if let segment = lock.sharedMemoryID, shmctl(segment, IPC_RMID, nil) != 0, errno != EINVAL {
+                throw SystemError(call: "shmctl", code: errno, detail: directory)
+            }
+            try ProcessTable.killAll(
+                inDirectory: directory, uid: geteuid(), until: Deadline.after(.seconds(5)))
+        }
+        try Files.removeTree(directory)
     }
 
     /// A read of pg_control may see half of a write.
