@@ -110,6 +110,23 @@ import Testing
         expectEnd(cluster, on: 18)
     }
 
+    @Test func aQuorumForcedWithoutKnowingOfTheUpgradeLeavesTheUpgradedDataAlone() throws {
+        let cluster = whole()
+        let primary = try #require(cluster.primary)
+        let absent = try #require(cluster.world.machines.last { $0.id != primary }).id
+        cluster.isolate(absent)
+        cluster.run(for: .seconds(30))
+        try ask(Self.begin, cluster, until: .finished)
+        let upgraded = cluster.world.machines.filter { $0.id != absent }
+        cluster.forceQuorum(at: absent)
+        cluster.run(for: .seconds(10))
+        cluster.heal()
+        cluster.run(for: .seconds(30))
+        expectWhole(cluster, within: .seconds(30))
+        #expect(cluster.primary == absent)
+        #expect(upgraded.allSatisfy { $0.postgres.directory?.major == 18 && !$0.postgres.isWritable })
+    }
+
     enum Loss: CaseIterable {
         case primary, agent, guardian, postmaster, links, standby, agentOfStandby, reserve, everything
     }

@@ -25,6 +25,7 @@ enum Settled {
                 continue
             }
             if machine.isRolledBack { return "\(machine.id) goes on with a state that was put back" }
+            if holdsUnknownUpgrade(machine, document, world) { continue }
             guard document.member(machine.id) != nil else { return "\(machine.id) is not a member" }
             if machine.settings.member.kind == .witness { continue }
             guard world.isFollowing(machine) else {
@@ -79,6 +80,17 @@ enum Settled {
         if !missing.isEmpty { return "\(missing) hold valid data and do not count" }
         return primary.postgres.server?.waiters.isEmpty == false && durability.current.members == [primary.id]
             ? "a primary without copies makes clients wait" : nil
+    }
+
+    /// A quorum was forced on a member that had missed a major upgrade. The upgraded data is foreign to the
+    /// new generation, so its machine stays out until an operator moves that data away.
+    private static func holdsUnknownUpgrade(_ machine: Machine, _ document: ClusterDocument, _ world: World)
+        -> Bool
+    {
+        guard document.generation > 0, document.member(machine.id) == nil,
+            let system = machine.postgres.directory?.systemIdentifier, world.upgraded[system] != nil
+        else { return false }
+        return system != document.systemIdentifier && document.upgrade?.systems.contains(system) != true
     }
 }
 

@@ -15,11 +15,15 @@ struct DurabilityChecker: Checker {
     private var givenUp: Set<Int> = []
     /// The last upgrade that was rolled back.
     private var rolledBack: String?
+    /// Where the branches of the new version ended at its rollback. A primary that stood still may answer a
+    /// commit from before that much later.
+    private var rolledBackEnds: [Int: LSN] = [:]
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         forgetRolledBack(world)
         switch seen {
         case .acknowledged(let machine, let log):
+            if let end = rolledBackEnds[log.branch], log.end <= end { return nil }
             let isGivenUp = givenUp.contains(log.branch) && machine.postgres.waitsForNoStandby
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.
             guard let document = world.newestCommitted?.document, !world.isLeftBehind(machine),
@@ -44,9 +48,10 @@ struct DurabilityChecker: Checker {
             upgrade.id != rolledBack, let first = upgrade.newSystem.flatMap({ world.upgraded[$0] })
         else { return }
         rolledBack = upgrade.id
-        for branch in known.indices
+        for branch in world.wal.branches.indices
         where world.wal.history(of: Log(branch: branch, end: .zero)).contains(where: { $0.branch == first }) {
-            known[branch] = nil
+            if branch < known.count { known[branch] = nil }
+            rolledBackEnds[branch] = world.wal.branches[branch].end
         }
     }
 
