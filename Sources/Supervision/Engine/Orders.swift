@@ -1,5 +1,3 @@
-import Consensus
-
 // The rules that wait for Postgres, and the events and retries of orders.
 
 extension Rule {

@@ -1,5 +1,3 @@
-import Consensus
-
 /// One row of the table that decides what a member does next. The first that applies wins.
 ///
 /// It is a class only because each step asks a hundred rules, and taking a struct out of the table copies its

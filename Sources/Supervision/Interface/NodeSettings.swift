@@ -1,5 +1,3 @@
-import Consensus
-
 /// What a node is told about itself at start; all of it comes from the settings.
 public struct NodeSettings: Hashable, Sendable {
     public var member: Member

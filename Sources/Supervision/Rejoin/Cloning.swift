@@ -1,5 +1,3 @@
-import Consensus
-
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",

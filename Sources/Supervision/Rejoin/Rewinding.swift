@@ -1,5 +1,3 @@
-import Consensus
-
 extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",

@@ -1,5 +1,3 @@
-import Consensus
-
 extension Rule {
     static let unusableData = Rule(
         name: "unusable-data", why: "An unusable data directory is left alone until an operator acts.",

@@ -1,5 +1,3 @@
-import Consensus
-
 /// A setting of the agents that the whole cluster shares. Its value is kept in the document.
 ///
 /// Every switch over these cases is exhaustive, so the compiler lists what a new one needs.

@@ -1,5 +1,3 @@
-import Consensus
-
 /// An effect that is released only after the state behind it is on disk (protocol: What is on disk).
 struct Sealed: Sendable {
     private let effect: NodeEffect

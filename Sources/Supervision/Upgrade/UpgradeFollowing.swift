@@ -1,5 +1,3 @@
-import Consensus
-
 // The rules by which each member brings its data in line with an upgrade (protocol: Major upgrade).
 
 extension Rule {
