@@ -51,8 +51,8 @@ import Testing
                 var room = RoomPlan(
                     path: a.postgres.dataDirectory, isDataValid: false, checkpoints: false, onlyWriter: nil)
                 room.source = plan.source
-                #expect(b.attempt(.makeRoom(room)).fitsClone != nil)
                 try b.perform(.clone(plan))
+                #expect(b.attempt(.makeRoom(room)).fitsClone != nil)
                 #expect(
                     try b.perform(.startStandby(plan.configuration)).systemIdentifier == plan.systemIdentifier
                 )

@@ -14,6 +14,11 @@ struct MakeRoom {
     /// full disk, wherever its tablespaces lie.
     func fitsClone(in context: OperationContext) throws -> Bool {
         guard let source = plan.source else { return false }
+        // A stopped standby reports no delay, and its data may be the operator's way back.
+        let isDelayed = try StartSettings(context: context).settingAtStart("recovery_min_apply_delay") != "0"
+        let advice = "a standby with recovery_min_apply_delay is not cloned to make room: enlarge its disk"
+        context.note(isDelayed ? advice : nil, ifNewAbout: "delayed clone")
+        if isDelayed { return false }
         let instance = context.instance
         let spaces = Tablespace.linked(from: instance.dataDirectory)
         let needed = try Clone.bytes(of: source, with: spaces, in: context) + Clone.spareBytes
