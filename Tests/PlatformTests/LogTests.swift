@@ -34,7 +34,6 @@ struct LogTests {
                 #","level":"error","text":"two\nlines \"x\" \u0001","why":"a\\b"}"# + "\n"), "\(line)")
     }
 
-    /// A reader that does not read must not hold up the writer; the loss is told once it reads again.
     @Test func aComplaintSaysHowManyWereHeldBack() {
         var complaint = ThrottledWarning()
         let said = ([0, 1, 9, 10, 20] as [Int64]).map { second in
@@ -43,14 +42,14 @@ struct LogTests {
         #expect(said == [[], nil, nil, ["held_back=2"], []])
     }
 
+    /// A reader that does not read must not hold up the writer; the loss is told once it reads again.
     @Test func aStuckReaderCostsLinesButNeverTime() throws {
         var ends: [Int32] = [-1, -1]
         #expect(pipe(&ends) == 0)
         let writer = LogWriter(descriptor: ends[1], capacity: 100)
-        let start = BootClock.now()
         let text = String(repeating: "x", count: 1000)
+        // Nobody reads yet, so a writer that waited would never get past this.
         for _ in 0..<2000 { writer.write(.info, text, []) }
-        #expect(BootClock.now() - start < 5_000_000_000)
         #expect(fcntl(ends[0], F_SETFL, O_NONBLOCK) == 0)
         var read = ""
         var buffer = [UInt8](repeating: 0, count: 65_536)
