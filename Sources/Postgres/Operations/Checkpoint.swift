@@ -28,7 +28,9 @@ struct Checkpoint {
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
         try checkpoint()
-        if let bytes = prewarm?.finish() { Log.info("prewarmed the next primary", [("bytes", "\(bytes)")]) }
+        if let bytes = prewarm?.finish(), bytes > 0 {
+            Log.info("prewarmed the next primary", [("bytes", "\(bytes)")])
+        }
         guard let successor else { return }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
