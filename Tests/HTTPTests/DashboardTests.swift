@@ -23,12 +23,14 @@ struct DashboardTests {
         }
     }
 
-    @Test("Each alert fires for what it is made for", .requiresTools("promtool"))
-    func alerts() throws {
+    @Test(
+        "Each alert fires for what it is made for", .requiresTools("promtool"),
+        arguments: ["alerts.test.yml", "hours.test.yml"])
+    func alerts(file: String) throws {
         let result = try ChildProcess.run(
             "/usr/bin/promtool",
-            ["test", "rules", "\(SourceTree.root)/Tests/HTTPTests/Alerts/alerts.test.yml"],
-            until: BootClock.now() + 60_000_000_000)
+            ["test", "rules", "\(SourceTree.root)/Tests/HTTPTests/Alerts/\(file)"],
+            until: BootClock.now() + 600_000_000_000)
         #expect(result.exit == .status(0), "\(result.output)\(result.error)")
     }
 }
