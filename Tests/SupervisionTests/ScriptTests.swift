@@ -17,7 +17,7 @@ import Testing
         #expect(stage.complaints == [])
     }
 
-    @Test func eachRuleDecidesInAScriptAndIsMissedThere() throws {
+    @Test(.tags(.sweep)) func eachRuleDecidesInAScriptAndIsMissedThere() throws {
         var scripts: [String: [Script]] = [:]
         for script in Script.all() {
             let stage = Stage()
