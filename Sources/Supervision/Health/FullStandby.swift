@@ -55,7 +55,7 @@ extension Rule {
 
 extension Node {
     static let fullDiskAdvice =
-        ". Enlarge the disk, or drop data on the primary: this member is then cloned again by itself"
+        ". Enlarge the disk, or drop data on the primary: a standby that is not delayed is then cloned again"
 
     /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
     var hasFullDisk: Bool {
