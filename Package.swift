@@ -119,13 +119,14 @@ let package = Package(
         // for the demo, the benchmarks and the cluster tests ──
         tool("Simulator", ["Consensus", "Supervision"], settings: fast),
         toolProgram("matriarch-simulate", ["Simulator", "Consensus", "Platform"]),
-        tool("Lab", ["CLinux", "CPostgres", "Platform"]),
+        tool("Lab", ["CLab", "CPostgres", "Platform"]),
         toolProgram("matriarch-lab", ["Lab"]),
         tool("Nemesis", ["Lab", "Platform", "Consensus"]),
         toolProgram("matriarch-nemesis", ["Nemesis", "Lab"]),
 
         // ── C ──
         .target(name: "CLinux"),
+        .target(name: "CLab", path: "Tools/CLab"),
         .systemLibrary(name: "CPostgres", pkgConfig: "libpq", providers: [.apt(["libpq-dev"])]),
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
         .target(name: "COpenSSL", dependencies: ["COpenSSLLibrary"]),
@@ -200,8 +201,7 @@ if Context.environment["MATRIARCH_DEMO"] != nil {
 if Context.environment["MATRIARCH_SAME"] != nil {
     let used = [
         "Consensus", "Supervision", "Simulator", "matriarch-simulate", "Platform", "CLinux", "CSystemd",
-        "Lab",
-        "CPostgres", "TestSupport", "SupervisionTests",
+        "Lab", "CLab", "CPostgres", "TestSupport", "SupervisionTests",
     ]
     package.targets.removeAll { !used.contains($0.name) }
 }

@@ -44,7 +44,8 @@ let switchCode = """
 /// Only what decides, and who judges it.
 let targets = [
     "Consensus", "Supervision", "Config", "Simulator", "Platform", "CLinux", "CSystemd", "matriarch-simulate",
-    "Lab", "Nemesis", "CPostgres", "TestSupport", "ConsensusTests", "SupervisionTests", "SimulatorTests",
+    "Lab", "CLab", "Nemesis", "CPostgres", "TestSupport", "ConsensusTests", "SupervisionTests",
+    "SimulatorTests",
 ]
 
 /// Writes the mutated tree; files that stay the same are left alone, so that a second build is short.

@@ -1,4 +1,4 @@
-internal import CLinux
+internal import CLab
 internal import Glibc
 internal import Platform
 internal import Synchronization
@@ -33,7 +33,7 @@ final class DelayLine: Sendable {
     /// - Parameter namespace: where both interfaces are.
     init(in namespace: String, between one: String, and other: String, delay: Duration) throws {
         let path = "/run/netns/\(namespace)"
-        let ends = (clinux_packet_socket(path, one), clinux_packet_socket(path, other))
+        let ends = (clab_packet_socket(path, one), clab_packet_socket(path, other))
         guard ends.0 >= 0, ends.1 >= 0 else {
             throw LabError("packets of \(one) and \(other): \(errorText())")
         }

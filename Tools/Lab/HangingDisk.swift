@@ -1,4 +1,4 @@
-internal import CLinux
+internal import CLab
 internal import FoundationEssentials
 internal import Glibc
 internal import Platform
@@ -54,7 +54,7 @@ public struct HangingDisk: Sendable {
 
     /// The power is gone: what was written and not synced is lost.
     public func losePower() throws {
-        if clinux_shut_down_filesystem(path) != 0 { throw LabError("shutting \(path) down: \(errorText())") }
+        if clab_shut_down_filesystem(path) != 0 { throw LabError("shutting \(path) down: \(errorText())") }
     }
 
     /// Once nobody has a file open there. Some machines' namespaces may still hold what it was before, so a

@@ -37,16 +37,8 @@ int clinux_peer_credentials(int fd, pid_t *pid, uid_t *uid);
 unsigned clinux_device_major(dev_t device);
 unsigned clinux_device_minor(dev_t device);
 
-/// A socket for every frame that comes in at `interface` of a network namespace, and to send frames out of it;
-/// each begins with a virtio_net_hdr, which keeps segments that the card would have split. -1 and errno.
-int clinux_packet_socket(const char *namespace_path, const char *interface);
-
 /// Whether a TCP connection has sent the same thing, or asked for room, so many times without any answer.
 bool clinux_is_unanswered(int fd, unsigned times);
-
-/// Has the ext4 at `path` stop at once, like a disk without power: what was not synced never gets there, and
-/// whoever reads or writes gets an error. 0, or -1 and errno.
-int clinux_shut_down_filesystem(const char *path);
 
 /// Names the calling thread (15 bytes at most are kept).
 void clinux_name_thread(const char *name);
