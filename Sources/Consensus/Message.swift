@@ -78,6 +78,4 @@ public struct AppendAnswer: Hashable, Codable, Sendable {
 public struct TimeoutNow: Hashable, Codable, Sendable {
     /// The term that was released; the target ignores any other than its own.
     public var term: Term
-
-    public init(term: Term) { self.term = term }
 }

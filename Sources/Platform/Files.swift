@@ -154,18 +154,12 @@ public enum Files {
         /// What an ordinary user may still write.
         public var free: UInt64
         /// What only root may still write.
-        public var reserved: UInt64
+        public var reserved: UInt64 = 0
         /// Both are 0 on a file system without a limit on the number of files.
         public var usedInodes: UInt64 = 0
         public var freeInodes: UInt64 = 0
 
         public var used: UInt64 { total - min(total, free + reserved) }
-
-        public init(total: UInt64, free: UInt64, reserved: UInt64 = 0) {
-            self.total = total
-            self.free = free
-            self.reserved = reserved
-        }
     }
 
     /// How large the file system of `path` is, and how much is left of it.

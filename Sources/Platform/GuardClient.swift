@@ -67,9 +67,6 @@ public final class GuardClient {
     static let packetLimit = 4096
 
     private let fd: Int32
-    /// Events that came while an answer was waited for, oldest first.
-    private var events: [GuardEvent] = []
-    private static let eventLimit = 64
 
     /// - Parameter session: said as hello when given; without one only `state` can be asked.
     /// - Throws: `GuardFailure`; `.gone` when there is no guard.
@@ -91,33 +88,21 @@ public final class GuardClient {
     /// After `.silent` the answer may still come and would be taken for that of the next request: use a new
     /// client.
     public func request(
-        _ request: GuardRequest, timeoutNanoseconds: Int64 = 2_000_000_000
+        _ request: GuardRequest, timeoutNanoseconds: Int64 = 2_000_000_000,
+        onEvent: (GuardEvent) -> Void = { _ in }
     ) throws(GuardFailure) -> GuardAnswer {
         let deadline = BootClock.now() + timeoutNanoseconds
         try Self.send(request, to: fd)
         while true {
             switch try receive(until: deadline) {
             case .answer(let answer): return answer
-            case .event(let event):
-                events.append(event)
-                if events.count > Self.eventLimit { events.removeFirst() }
+            case .event(let event): onEvent(event)
             case nil: throw .silent
             }
         }
     }
 
-    /// The next event, or nil when none comes in time.
-    public func nextEvent(timeoutNanoseconds: Int64) throws(GuardFailure) -> GuardEvent? {
-        if !events.isEmpty { return events.removeFirst() }
-        let deadline = BootClock.now() + timeoutNanoseconds
-        switch try receive(until: deadline) {
-        case .event(let event): return event
-        case .answer(let answer): throw .garbled("an answer without a request: \(answer)")
-        case nil: return nil
-        }
-    }
-
-    private func receive(until deadline: Int64) throws(GuardFailure) -> GuardPacket? {
+    func receive(until deadline: Int64) throws(GuardFailure) -> GuardPacket? {
         while true {
             if let packet = try Self.receive(from: fd) { return packet }
             let left = deadline - BootClock.now()
@@ -213,8 +198,6 @@ public final class GuardLink {
         loop.unwatch(fd)
         Glibc.close(fd)
     }
-
-    public var isOpen: Bool { fd >= 0 }
 
     /// The guard's process, as the kernel knows it; nil when the connection is lost.
     public var guardProcess: Int32? {

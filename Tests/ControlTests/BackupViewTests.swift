@@ -1,7 +1,7 @@
-import Supervision
 import Testing
 
 @testable import Control
+@testable import Supervision
 @testable import matriarch
 
 struct BackupViewTests {

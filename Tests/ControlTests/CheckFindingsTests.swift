@@ -1,8 +1,8 @@
 import Consensus
 import Control
-import Supervision
 import Testing
 
+@testable import Supervision
 @testable import matriarchd
 
 /// What `matriarch doctor` says of a health check that fails.

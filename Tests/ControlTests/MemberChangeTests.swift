@@ -1,9 +1,9 @@
 import FoundationEssentials
-import Supervision
 import Synchronization
 import Testing
 
 @testable import Control
+@testable import Supervision
 @testable import matriarch
 
 /// What reaches the agent of `member remove` and `member demote-voter`.
@@ -22,7 +22,7 @@ import Testing
         let agent = try TestAgent { server, id, entry, _, _ in
             requests.names.withLock { $0.append(entry.name) }
             let accepted = CommandAnswer(verdict: .accepted)
-            let preview = endsFailover.map { MemberPreview(accepted, endsFailover: $0) }
+            let preview = endsFailover.map { MemberPreview(answer: accepted, endsFailover: $0) }
             let json =
                 entry.id == .memberPreview
                 ? preview.flatMap { try? JSONEncoder().encode($0) } : try? JSONEncoder().encode(accepted)

@@ -1,8 +1,8 @@
 import Platform
-import Supervision
 import Testing
 
 @testable import HTTP
+@testable import Supervision
 
 struct BackupReportTests {
     private func get(_ path: String, _ report: HTTPReport) throws -> String {

@@ -1,9 +1,9 @@
 import Consensus
-import Platform
 import Supervision
 import Testing
 
 @testable import HTTP
+@testable import Platform
 
 /// Fly's checks, word for word where the words are its own.
 struct FlyCheckTests {

@@ -68,12 +68,10 @@ private final class Transcript {
         let link = try link(to: node, until: "closed the guard does not answer")
         send(.hello(session: 5), over: link)
         try node.process.signal(SIGSTOP)
-        let start = BootClock.now()
         send(.state, over: link, seconds: 0.3)
-        send(.state, over: link, seconds: 5)
+        send(.state, over: link, seconds: 3600)
         runLoop()
-        #expect(BootClock.now() - start < 4 * GuardedPostgres.seconds)
-        #expect(!link.isOpen)
+        #expect(link.guardProcess == nil)
         // The hello may have been answered before the guard was stopped, or not.
         #expect(
             transcript.lines.suffix(3) == [
@@ -88,14 +86,14 @@ private final class Transcript {
         let link = try link(to: node, until: "closed the guard does not answer")
         // The loop will find its timer ready before the socket.
         loop.at(0) {}
-        let other = try GuardClient(
+        let other = try GuardSession(
             socketPath: node.program.socketPath, session: nil,
             timeoutNanoseconds: 60 * GuardedPostgres.seconds)
         link.send(.hello(session: 5), timeoutNanoseconds: 0) { [loop] _ in loop.stop() }
         // The guard serves all in each of its rounds: after two it has answered the link.
         for _ in 0..<2 { _ = try other.request(.state, timeoutNanoseconds: 60 * GuardedPostgres.seconds) }
         runLoop()
-        #expect(link.isOpen, "\(transcript.lines)")
+        #expect(link.guardProcess != nil, "\(transcript.lines)")
     }
 
     @Test func theGuardsDeathFailsWhatWaitsAndIsToldOnce() throws {

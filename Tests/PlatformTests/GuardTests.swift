@@ -60,7 +60,7 @@ import Testing
 
     @Test func losingTheAgentChangesNothingAndANewerOneTakesOver() throws {
         let node = try GuardedPostgres(standby: false)
-        var first: GuardClient? = try node.client(session: 10)
+        var first: GuardSession? = try node.client(session: 10)
         let deadline = inSeconds(60)
         let started = try node.run(try #require(first), primaryUntil: deadline)
         first = nil

@@ -54,8 +54,8 @@ final class GuardedPostgres {
         }
     }
 
-    func client(session: Int64? = 1) throws -> GuardClient {
-        try GuardClient(
+    func client(session: Int64? = 1) throws -> GuardSession {
+        try GuardSession(
             socketPath: program.socketPath, session: session, timeoutNanoseconds: 20 * Self.seconds)
     }
 
@@ -73,7 +73,7 @@ final class GuardedPostgres {
     ///
     /// - Parameter deadline: arms epoch 1 until then first, and starts a primary; nil starts a standby.
     @discardableResult
-    func run(_ client: GuardClient, primaryUntil deadline: Int64?) throws -> GuardState {
+    func run(_ client: GuardSession, primaryUntil deadline: Int64?) throws -> GuardState {
         if let deadline { try client.expectDone(.arm(epoch: 1, deadline: deadline)) }
         let state = try client.expectDone(start(standby: deadline == nil))
         try waitForConnections()
@@ -173,36 +173,5 @@ final class GuardedPostgres {
             template = made
             return made.file("data")
         }
-    }
-}
-
-extension GuardClient {
-    /// Asks for what must be consented to.
-    @discardableResult
-    func expectDone(
-        _ request: GuardRequest, sourceLocation: SourceLocation = #_sourceLocation
-    ) throws -> GuardState {
-        let answer = try self.request(request, timeoutNanoseconds: 20 * GuardedPostgres.seconds)
-        if case .done = answer { return answer.state }
-        Issue.record("\(request): \(answer)", sourceLocation: sourceLocation)
-        return answer.state
-    }
-
-    /// Asks for what must be refused for `reason`.
-    func expectRefused(
-        _ request: GuardRequest, _ reason: String, sourceLocation: SourceLocation = #_sourceLocation
-    ) throws {
-        let answer = try self.request(request, timeoutNanoseconds: 20 * GuardedPostgres.seconds)
-        if case .refused(_, reason, _) = answer { return }
-        Issue.record("\(request): \(answer), not refused as \(reason)", sourceLocation: sourceLocation)
-    }
-
-    func expectEvent(
-        _ kind: GuardEvent.Kind, sourceLocation: SourceLocation = #_sourceLocation
-    ) throws -> GuardState {
-        let event = try nextEvent(timeoutNanoseconds: 30 * GuardedPostgres.seconds)
-        let found = try #require(event, "no event, waited for \(kind)", sourceLocation: sourceLocation)
-        #expect(found.kind == kind, sourceLocation: sourceLocation)
-        return found.state
     }
 }

@@ -1,12 +1,12 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Making and replacing data directories, on real Postgres (protocol: Bootstrap, Rejoining).
 @Suite(.serialized) struct CopyTests {

@@ -1,11 +1,11 @@
 import Glibc
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Migration
 @testable import Postgres
+@testable import Supervision
 
 /// Programs that only wait stand in for the managers here; `ManagerTests` has the real ones.
 @Suite struct FormerManagerTests {

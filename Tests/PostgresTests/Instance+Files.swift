@@ -2,12 +2,12 @@ import Consensus
 import Glibc
 import Lab
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 extension Instance {
     /// Runs a script in the data directory.

@@ -1,9 +1,9 @@
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 @Suite struct SlotTests {
     /// A standby that streams from elsewhere leaves a slot behind that would keep dead rows for ever.

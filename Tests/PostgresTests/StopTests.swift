@@ -1,12 +1,12 @@
 import Consensus
 import Glibc
 import Platform
-import Supervision
 import Synchronization
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// Stopping Postgres although somebody does not want to, and foreign hands, on real Postgres.
 @Suite(.serialized) struct StopTests {

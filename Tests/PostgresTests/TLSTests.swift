@@ -2,11 +2,11 @@ import Consensus
 import Glibc
 import Issuing
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 /// The setting `tls` on real Postgres.
 @Suite(.requiresPostgres, .requiresTools("openssl")) struct TLSTests {

@@ -4,9 +4,7 @@ public struct ArchivePlan: Hashable, Codable, Sendable {
     /// the local hold on WAL does, and without one at the oldest segment that is there.
     public var from: LSN?
     /// The members that may have a segment which this one lacks, because it was cloned or rewound since.
-    public var siblings: [Upstream]
-
-    public init(from: LSN?, siblings: [Upstream] = []) { (self.from, self.siblings) = (from, siblings) }
+    public var siblings: [Upstream] = []
 }
 
 public struct ArchiveOutcome: Hashable, Codable, Sendable {
@@ -67,9 +65,5 @@ public struct ArchiveNews: Hashable, Codable, Sendable {
         case upTo = "complete_to"
         case failure
         case lag
-    }
-
-    public init(upTo: Position?, failure: String? = nil, lag: ArchiveLag? = nil) {
-        (self.upTo, self.failure, self.lag) = (upTo, failure, lag)
     }
 }

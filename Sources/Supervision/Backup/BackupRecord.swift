@@ -77,8 +77,4 @@ public struct BackupStatus: Hashable, Codable, Sendable {
         case record = "found"
         case verification = "verified"
     }
-
-    public init(repository: String, schedule: BackupSchedule) {
-        (self.repository, self.schedule) = (repository, schedule)
-    }
 }

@@ -53,10 +53,6 @@ public struct Upstream: Hashable, Codable, Sendable {
         public var keys: ClusterKeys
         /// The source presents an operator's certificate, which the agents' authority cannot verify.
         public var isOwnCertificate: Bool
-
-        public init(keys: ClusterKeys, isOwnCertificate: Bool) {
-            (self.keys, self.isOwnCertificate) = (keys, isOwnCertificate)
-        }
     }
 
     public var member: MemberID
@@ -95,21 +91,9 @@ public struct ClonePlan: Hashable, Codable, Sendable {
     /// The WAL that the old directory holds past the fork, which is to be kept; nil when there is none.
     public var divergence: Divergence?
     /// The old directory was written to outside the agent's control, from an unknown position on.
-    public var isStray: Bool
+    public var isStray = false
     /// After a major upgrade: the programs to change to first, if this member has others.
     public var programs: PostgresPrograms?
-
-    public init(
-        member: MemberID, source: Upstream, systemIdentifier: UInt64, configuration: ManagedConfiguration,
-        divergence: Divergence? = nil, isStray: Bool = false
-    ) {
-        self.member = member
-        self.source = source
-        self.systemIdentifier = systemIdentifier
-        self.configuration = configuration
-        self.divergence = divergence
-        self.isStray = isStray
-    }
 }
 
 public struct RewindPlan: Hashable, Codable, Sendable {

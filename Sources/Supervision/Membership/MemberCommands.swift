@@ -5,11 +5,6 @@ public struct MemberPreview: Hashable, Codable, Sendable {
     public var answer: CommandAnswer
     /// The cluster has automatic failover now, and would not have it afterwards.
     public var endsFailover = false
-
-    public init(_ answer: CommandAnswer, endsFailover: Bool = false) {
-        self.answer = answer
-        self.endsFailover = endsFailover
-    }
 }
 
 /// The operator's commands about members, decided by the leader (protocol: Joining and voters). A refusal
@@ -70,14 +65,16 @@ extension Node {
     }
 
     private func preview(_ plan: (ClusterDocument, _ leader: MemberID) -> Plan) -> MemberPreview {
-        guard let document else { return MemberPreview(.tryAgain("no cluster yet")) }
+        guard let document else { return MemberPreview(answer: .tryAgain("no cluster yet")) }
         guard let leader = raft.leader, !raft.isForsaken else {
-            return MemberPreview(.tryAgain("no leader now: see `matriarch status`"))
+            return MemberPreview(answer: .tryAgain("no leader now: see `matriarch status`"))
         }
         let (answer, next) = plan(document, leader)
-        guard let next, let voters = voters(of: next, leader: leader) else { return MemberPreview(answer) }
+        guard let next, let voters = voters(of: next, leader: leader) else {
+            return MemberPreview(answer: answer)
+        }
         return MemberPreview(
-            answer,
+            answer: answer,
             endsFailover: document.canFailOver(with: document.voters.current)
                 && !next.canFailOver(with: voters))
     }

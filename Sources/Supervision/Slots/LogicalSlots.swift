@@ -127,11 +127,6 @@ public struct SlotCare: Hashable, Codable, Sendable {
     public struct Standby: Hashable, Codable, Sendable {
         public var slot: String
         public var mayLead: Bool
-
-        public init(slot: String, mayLead: Bool) {
-            self.slot = slot
-            self.mayLead = mayLead
-        }
     }
 
     public var physical: [SlotGoal]

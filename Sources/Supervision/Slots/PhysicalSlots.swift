@@ -6,13 +6,7 @@ public struct SlotGoal: Hashable, Codable, Sendable {
     /// Nil while the member's position is unknown or on another timeline. The slot then stays where it is.
     public var reached: LSN?
     /// The member streams from another upstream, so the slot need not keep rows for its queries.
-    public var streamsElsewhere: Bool
-
-    public init(slot: String, reached: LSN?, streamsElsewhere: Bool = false) {
-        self.slot = slot
-        self.reached = reached
-        self.streamsElsewhere = streamsElsewhere
-    }
+    public var streamsElsewhere = false
 }
 
 extension Rule {

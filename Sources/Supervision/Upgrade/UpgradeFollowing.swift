@@ -79,14 +79,14 @@ extension Node {
     func upgradeOrder(_ step: UpgradePlan.Step) -> Action {
         guard let upgrade = view.upgrade else { return .wait(nil) }
         let programs = PostgresPrograms(major: upgrade.to, directory: upgrade.programs)
-        return .order(.upgrade(UpgradePlan(step, id: upgrade.id, programs: programs)))
+        return .order(.upgrade(UpgradePlan(step: step, id: upgrade.id, programs: programs)))
     }
 
     /// An order about the local files, whichever upgrade they are of.
     fileprivate func orderForStage(_ step: UpgradePlan.Step) -> Action {
         guard let stage = postgres.report?.upgrade else { return .wait(nil) }
         return .order(
-            .upgrade(UpgradePlan(step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
+            .upgrade(UpgradePlan(step: step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
     }
 
     /// The upgrade has come far enough for the standbys to stop, and may still become or is the cluster's.

@@ -45,10 +45,6 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
     /// See `MajorUpgrade.id`.
     public var id: String
     public var programs: PostgresPrograms
-
-    public init(_ step: Step, id: String, programs: PostgresPrograms) {
-        (self.step, self.id, self.programs) = (step, id, programs)
-    }
 }
 
 /// How far an upgrade has got in one member's files.
