@@ -225,8 +225,9 @@ misconfiguration = Stage(
     "misconfiguration", tests=tagged("eachMisconfiguration"), after=ALL_BUILT
 )
 crowd = Stage("crowd", after=ALL_BUILT, alone=True, minutes=30)
+# Six nodes need twice the share of three.
 regions = Stage(
-    "regions", tests=tagged("regions"), split=Split.TEST, after=ALL_BUILT, share=3
+    "regions", tests=tagged("regions"), split=Split.TEST, after=ALL_BUILT, share=4
 )
 upgrade = Stage(
     "upgrade",
