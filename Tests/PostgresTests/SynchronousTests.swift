@@ -1,3 +1,4 @@
+import CPostgres
 import Consensus
 import Glibc
 import Platform
@@ -87,15 +88,14 @@ import Testing
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
                 try b.join(a)
-                func configure(_ least: Int, _ names: [String]) -> (PostgresOutcome, Duration, [String]) {
+                func configure(_ least: Int, _ names: [String]) -> (PostgresOutcome, [String]) {
                     a.synchronousStandbys = .any(least, names)
                     let notes = Mutex<[String]>([])
                     let context = a.context(Cancellation()) { word in
                         if case .note(let text) = word { notes.withLock { $0.append(text) } }
                     }
-                    let began = BootClock.now()
                     let outcome = context.outcome(of: .configure(a.configuration(asPrimary: true)))
-                    return (outcome, .nanoseconds(BootClock.now() - began), notes.withLock { $0 })
+                    return (outcome, notes.withLock { $0 })
                 }
                 let (name, other) = (b.member.synchronousName, "matriarch:c:c")
                 var result = configure(1, [name])
@@ -114,8 +114,7 @@ import Testing
                 try receiver.signal(SIGSTOP)
                 result = configure(2, [name, other])
                 #expect(result.0.place != nil)
-                #expect(result.1 < .seconds(20))
-                #expect(result.2.contains { $0.contains("terminated the walsender of \(name)") })
+                #expect(result.1.contains { $0.contains("terminated the walsender of \(name)") })
                 try receiver.signal(SIGCONT)
                 _ = try waitFor("it is back") {
                     let now = try a.sql(walsender)
@@ -129,6 +128,37 @@ import Testing
                 try sender.signal(SIGCONT)
                 result = configure(1, [name])
                 #expect(result.0.place != nil)
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func aStandbyThatWorksOffABacklogKeepsItsWalsender() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let name = "matriarch:b:b"
+                a.synchronousStandbys = .any(1, [name])
+                try a.perform(.configure(a.configuration(asPrimary: true)))
+                let standby = try SlowStandby(name, of: a)
+                let walsender = "select pid from pg_stat_replication where state = 'streaming'"
+                let before = try waitFor("it streams") { try a.sql(walsender) }
+
+                a.synchronousStandbys = .any(1, [name, "matriarch:c:c"])
+                let order = BackgroundOrder(a, .configure(a.configuration(asPrimary: true)))
+                let end = Deadline.after(.seconds(3))
+                var flushed: UInt64 = 0
+                while !Deadline.isPast(end) {
+                    flushed += 1
+                    standby.report(flushed: LSN(flushed))
+                    Deadline.pause(.milliseconds(20))
+                }
+                let outcome = try waitFor("the order ends") {
+                    standby.report(flushed: try a.position)
+                    return order.outcome
+                }
+                #expect(outcome.place != nil, "\(outcome.reason ?? "")")
+                #expect(try a.sql(walsender) == before)
             }
         }
     }
@@ -277,6 +307,29 @@ private final class BackgroundOrder: Sendable {
     }
 
     var outcome: PostgresOutcome? { ended.withLock { $0 } }
+}
+
+/// A replication connection that reports only the positions that a test gives it.
+private struct SlowStandby {
+    private let session: Session
+
+    init(_ name: String, of primary: Instance) throws {
+        session = try primary.openRemote(
+            "repluser", Instance.credentials.replicationPassword,
+            ["replication": "true", "application_name": name])
+        let result = PQexec(session.connection, "START_REPLICATION \(try primary.position)")
+        defer { PQclear(result) }
+        try #require(PQresultStatus(result) == PGRES_COPY_BOTH)
+    }
+
+    /// Sends a standby status update: written, flushed, applied, the time, and no wish for a reply.
+    func report(flushed: LSN) {
+        let position = withUnsafeBytes(of: flushed.bytes.bigEndian) { Array($0) }
+        let message = [[UInt8(ascii: "r")], position, position, position, [UInt8](repeating: 0, count: 9)]
+            .flatMap { $0 }.map { CChar(bitPattern: $0) }
+        #expect(PQputCopyData(session.connection, message, Int32(message.count)) == 1)
+        #expect(PQflush(session.connection) == 0)
+    }
 }
 
 /// What orders say that is to be kept.

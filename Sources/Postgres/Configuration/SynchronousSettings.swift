@@ -63,7 +63,7 @@ enum SynchronousSettings {
     /// an LSN written since the reload, $3 the names in the new value. A walsender that is not caught up
     /// releases no commit. Where its name was removed, its priority shows which value it uses.
     static let sendersBehind = """
-        select pid, application_name from pg_stat_replication
+        select pid, application_name, flush_lsn from pg_stat_replication
         where pid = any($1::int[])
           and ((state in ('streaming', 'stopping')
                 and (application_name like '\(Member.synchronousPrefix)%' or sync_priority > 0)

@@ -19,6 +19,8 @@ struct SyncCommit {
     /// A commit that has not returned after this time may be waiting for standbys, so Postgres is asked.
     private static let commitTimeout = Duration.milliseconds(5)
     private static let senderTimeout = Duration.seconds(1)
+    /// How long an open primary waits for standbys that are behind and still flush, as over a slow link.
+    private static let backlogTimeout = Duration.seconds(10)
     private static let pollInterval = Duration.milliseconds(2)
     /// The timeout for statements that began with an unsafe `synchronous_commit`.
     private static let statementTimeout = Duration.seconds(10)
@@ -56,7 +58,7 @@ struct SyncCommit {
         try SettingsReload(context: context).checkFiles(fresh)
         let after = try SyncStandbysInForce(fresh, until: context.deadline)
         if !syncStandbys.isEmpty, !(isProven && after == before) {
-            try awaitSenders(fresh, configuration.synchronousStandbys)
+            try awaitSenders(fresh, configuration.synchronousStandbys, waitsForBacklog: isProven)
         }
         context.verified.note(after)
         if level == .rising {
@@ -195,8 +197,10 @@ struct SyncCommit {
     ///
     /// A walsender reads settings at the top of its loop, before it reads replies. One that has read the
     /// reply to a record written after the reload therefore has the new value.
+    ///
+    /// - Parameter waitsForBacklog: false for a primary's first proof, which clients wait for.
     private func awaitSenders(
-        _ session: Session, _ standbys: ManagedConfiguration.SynchronousStandbys
+        _ session: Session, _ standbys: ManagedConfiguration.SynchronousStandbys, waitsForBacklog: Bool
     ) throws {
         let pids = try session.query("select pid from pg_stat_replication", until: context.deadline)
         let list = pids.firstColumn
@@ -204,7 +208,14 @@ struct SyncCommit {
         _ = try session.query(Self.emptyRecord, until: context.deadline)
         let mark = try flushed(session)
         let values = ["{\(list.joined(separator: ","))}", "\(mark)", Self.array(standbys.names)]
-        let late = try sendersBehind(session, values)
+        let limit = Deadline.after(Self.backlogTimeout)
+        var earlier = try sendersBehind(session, values, after: .zero)
+        var late = try sendersBehind(session, values)
+        // A row differs from its earlier one by the position that the standby has flushed.
+        while waitsForBacklog, !late.allSatisfy(earlier.contains), !Deadline.isPast(limit) {
+            try context.cancellation.check(Self.doing)
+            (earlier, late) = (late, try sendersBehind(session, values))
+        }
         for row in late {
             let name = row[1] ?? "?"
             context.note(
@@ -219,9 +230,11 @@ struct SyncCommit {
     }
 
     /// Returns the walsenders that are still behind when the timeout expires.
-    private func sendersBehind(_ session: Session, _ values: [String]) throws -> [[String?]] {
+    private func sendersBehind(
+        _ session: Session, _ values: [String], after timeout: Duration = senderTimeout
+    ) throws -> [[String?]] {
         var rows = Session.Rows()
-        try Deadline.poll(for: Self.senderTimeout, every: Self.pollInterval) {
+        try Deadline.poll(for: timeout, every: Self.pollInterval) {
             rows = try session.query(SynchronousSettings.sendersBehind, values, until: context.deadline)
             return rows.cells.isEmpty
         }
