@@ -83,7 +83,7 @@ final class ThreeMachines {
         let variables = version.map { ["VERSION": $0] } ?? [:]
         let outcome = try Tool.attempt(
             ["\(SourceTree.root)/packaging/debian/build", BuiltPrograms.directory, directory],
-            environment: variables)
+            environment: variables, within: .seconds(600))
         if outcome.status != 0 { throw LabError("packing failed: \(outcome.error)") }
         return outcome.output.filter { $0 != "\n" }
     }
