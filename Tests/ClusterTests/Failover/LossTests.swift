@@ -171,6 +171,10 @@ extension RealPostgres {
                 // The client gives up; a backend that never reads its socket does not notice.
                 let loop = "do $$ begin loop insert into spin values (1); commit; end loop; end $$"
                 #expect(throws: SessionError.self) { try session.run(loop, within: .milliseconds(300)) }
+                let watcher = try Session(primary.database, within: Arena.timeout)
+                try cluster.until("the loop commits") {
+                    try watcher.value("select count(*) > 1 from spin") == "t"
+                }
                 let backend = try #require(ProcessTable.entry(pid))
                 let postmaster = try primary.process(.postmaster)
                 try primary.kill(.agent)
