@@ -122,13 +122,15 @@ import Testing
             port = absent.port
         }
         one.network.setPeers([PeerTarget(name: "pg2", host: "127.0.0.1", port: port)])
-        // By now the next attempt of pg1 is more than a second away.
-        stage.run(for: .seconds(3))
+        // As after many failures: once one more has failed, the next attempt of pg1 is minutes away.
+        let dialer = try #require(one.network.dialers.values.first)
+        var random = SystemRandomNumberGenerator()
+        for _ in 0..<16 { _ = dialer.wait(at: BootClock.now(), limits, using: &random) }
+        stage.run(for: .seconds(1))
         let two = try station("pg2", port: port)
         two.network.setPeers([one.target(name: "pg1")])
-        let start = BootClock.now()
         stage.runUntil("both are linked") { one.reaches("pg2") && two.reaches("pg1") }
-        #expect(Duration.nanoseconds(BootClock.now() - start) < .seconds(1))
+        #expect(one.connected.count == 1)
     }
 
     @Test func `our own address is closed in silence and not dialled again`() throws {

@@ -125,3 +125,12 @@ extension ClusterNode {
         try prepare()
     }
 }
+
+extension [ClusterNode] {
+    /// All of these machines in one instant. Cutting and killing one can outlast a lease on a busy host, and
+    /// the others would fail over meanwhile, so every process is halted first.
+    public func losePower() throws {
+        for process in flatMap(\.processes) { Processes.signal(SIGSTOP, process) }
+        for node in self { try node.losePower() }
+    }
+}

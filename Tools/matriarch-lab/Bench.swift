@@ -210,7 +210,7 @@ struct Bench {
 
     /// All lose their power; the last primary is back and waits. Begins when another one comes.
     private func coldStart(_ cluster: Cluster, _ primary: ClusterNode) throws -> Moment {
-        for node in cluster.nodes { try node.losePower() }
+        try cluster.nodes.losePower()
         try primary.returnPower()
         try cluster.until("\(primary.name) is up", within: Bench.timeout) {
             (try? primary.get("/liveness"))?.status == 200

@@ -125,7 +125,7 @@ struct OutageBench {
         try writer.start()
         defer { writer.stop() }
         pause(Self.prelude)
-        for node in cluster.nodes { try node.losePower() }
+        try cluster.nodes.losePower()
         // The clients give up what they had sent, so that no timeout of theirs is measured.
         for node in cluster.nodes { try node.heal() }
         pause(Self.prelude)

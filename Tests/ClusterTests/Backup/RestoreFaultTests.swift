@@ -60,7 +60,7 @@ extension RealPostgres {
             try lost.start()
             try cluster.until("the next agent has removed the files") { !Files.exists(spare) }
 
-            for node in [primary, lost] { try node.losePower() }
+            try [primary, lost].losePower()
             let outcome = try stage.withCopy(on: other, ["--latest"]) { copy, _ in
                 let count = try copy.value("select count(*) from orders")
                 #expect(count == "100")

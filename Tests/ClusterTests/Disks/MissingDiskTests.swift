@@ -69,7 +69,7 @@ extension RealPostgres {
             try cluster.until(cluster.bearsALoss, within: Arena.timeout)
             try Session(cluster.primary().entrance, within: Arena.timeout).run(
                 "create table treasure as select 42")
-            for node in cluster.nodes { try node.losePower() }
+            try cluster.nodes.losePower()
             for disk in disks { try disk.unmount() }
             for node in cluster.nodes { try node.returnPower() }
             for (node, disk) in zip(cluster.nodes, disks) { try expectWaiting(node, for: disk, cluster) }

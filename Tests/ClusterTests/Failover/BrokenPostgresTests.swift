@@ -43,7 +43,7 @@ extension RealPostgres {
                     try Session(node.database, within: Arena.timeout)
                         .run("alter system set shared_preload_libraries = 'not_installed'")
                 }
-                for node in cluster.nodes { try node.losePower() }
+                try cluster.nodes.losePower()
                 for node in cluster.nodes { try node.returnPower() }
                 for command in ["status", "explain"] {
                     var said = ""

@@ -21,7 +21,7 @@ extension RealPostgres {
                 for order in ColdStartTests.orders {
                     let mark = try leaveMark(cluster)
                     let nodes = try inPlaces(cluster)
-                    for node in nodes { try node.losePower() }
+                    try nodes.losePower()
                     try boot(order.map { nodes[$0] }, cluster, trial)
                     for node in cluster.nodes { #expect(try isMarked(node, mark), "\(order)") }
                 }
@@ -32,7 +32,7 @@ extension RealPostgres {
         func together() throws {
             try Arena.trialWithLongestLease { cluster, trial in
                 let nodes = try inPlaces(cluster)
-                for node in nodes { try node.losePower() }
+                try nodes.losePower()
                 for node in nodes { try node.returnPower() }
                 try cluster.until(cluster.isWhole, within: .seconds(50))
                 // The boot wait would have lasted for 60 s.
@@ -50,7 +50,7 @@ extension RealPostgres {
                 defer { for node in cluster.nodes { try? node.configure(["cold_start_wait": nil]) } }
                 let nodes = try inPlaces(cluster)
                 let fault = Moment.current
-                for node in nodes { try node.losePower() }
+                try nodes.losePower()
                 let start = Moment.current
                 for node in nodes.dropFirst() { try node.returnPower() }
                 try trial.writesGoOn()
@@ -75,7 +75,7 @@ extension RealPostgres {
                     try Session(node.database, within: .seconds(10)).run("checkpoint", within: .seconds(60))
                 }
                 let stories = nodes.map(Story.init)
-                for node in nodes { try node.losePower() }
+                try nodes.losePower()
                 for node in nodes.dropFirst() { try node.returnPower() }
                 try trial.writesGoOn()
                 try nodes[0].returnPower()

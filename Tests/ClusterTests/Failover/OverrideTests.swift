@@ -39,7 +39,7 @@ extension RealPostgres {
             try cluster.until("\(left.name) has the log up to here") {
                 try survivor.value("select pg_last_wal_receive_lsn() >= '\(end ?? "")'") == "t"
             }
-            for node in gone { try node.losePower() }
+            try gone.losePower()
             let names = gone.map(\.name).sorted()
 
             try cluster.until("the survivor names the way out", within: Arena.timeout) {

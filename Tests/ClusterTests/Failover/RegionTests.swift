@@ -170,7 +170,7 @@ extension RealPostgres {
                 for node in left { try node.cut(.replication) }
                 try Session(old.database, within: .seconds(10)).run("create table only_there ()")
                 let fault = Moment.current
-                for node in lost { try node.losePower() }
+                try lost.losePower()
                 for node in left { try node.heal() }
                 try cluster.until("the way out is named", within: Arena.timeout) {
                     try left[0].command("status").output.contains("matriarch quorum force")

@@ -86,7 +86,7 @@ extension RealPostgres {
                 try Session(standby.database, within: Arena.timeout).value(
                     "show wal_retrieve_retry_interval")
             }
-            for node in cluster.others(than: standby) { try node.losePower() }
+            try cluster.others(than: standby).losePower()
             try cluster.until("it backs off", within: .seconds(40)) { try interval() != "100ms" }
             for node in cluster.others(than: standby) { try node.returnPower() }
             try cluster.until(.counted(2), within: Arena.timeout)

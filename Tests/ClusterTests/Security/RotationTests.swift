@@ -85,7 +85,7 @@ extension RealPostgres {
                 #expect(removal.contains("matriarch secret rotate"), "\(removal)")
                 try spare.stop()
 
-                for node in cluster.nodes { try node.losePower() }
+                try cluster.nodes.losePower()
                 for node in cluster.nodes {
                     try cluster.machine.write(first + "\n", to: try node.setting("cluster_secret_file"))
                     try node.returnPower()

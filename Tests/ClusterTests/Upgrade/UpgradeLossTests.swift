@@ -25,7 +25,7 @@ extension RealPostgres {
 
         private func suffer(_ loss: Loss, at node: ClusterNode, in cluster: Cluster) throws {
             let lost = loss == .allMachines ? [node] + cluster.others(than: node) : [node]
-            if loss == .agent { try node.kill(.agent) } else { for each in lost { try each.losePower() } }
+            if loss == .agent { try node.kill(.agent) } else { try lost.losePower() }
             if loss == .machine {
                 try cluster.until(
                     Condition("it is missed") { $0.member(node.name)?.reachable == false },
