@@ -30,8 +30,9 @@ extension Node {
             document.carriesSlots(member) || member.id == document.primary?.member,
             let theirs = report(of: member.id)?.report
         else { return false }
-        return theirs.state == .started && theirs.dataState == .valid && theirs.role != .none
-            && theirs.securityRevision ?? 0 == document.security?.revision ?? 0
+        // A frozen standby reports `fenced`. What was found of it must last until the failover has chosen.
+        return [.started, .fenced].contains(theirs.state) && theirs.dataState == .valid
+            && theirs.role != .none && theirs.securityRevision ?? 0 == document.security?.revision ?? 0
             && !Node.failsLogins(theirs.notReady)
     }
 
