@@ -59,6 +59,11 @@ extension RealPostgres {
                 }
                 try cancelSleeps()
 
+                // Autovacuum must have nothing to do: during a cancel its commit could be any session's.
+                for database in ["template1", "postgres"] {
+                    try Session(primary.database.to(database), within: .seconds(10))
+                        .run("vacuum analyze", within: Arena.timeout)
+                }
                 let readers = try endpoints.map(Reader.init)
                 let walsenders = try primary.stopWalsenders()
                 try cancelSleeps()

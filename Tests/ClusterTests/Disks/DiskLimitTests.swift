@@ -129,12 +129,12 @@ extension RealPostgres {
             try cluster.until("\(standby.name) has stopped, and says what to do", within: Arena.timeout) {
                 try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
             }
-            // The disk has the others' size again, and is full of this member's own WAL. Its agent must not
-            // see the room in between.
-            try standby.signal(SIGSTOP, .agent)
+            // The disk has the others' size again, and is full of this member's own WAL. Neither its agent nor
+            // a Postgres that it has started again may see the room in between.
+            standby.signalEverything(SIGSTOP)
             try Tool.run(["mount", "-o", "remount,size=700m", disk])
             try fillWithWAL(standby)
-            try standby.signal(SIGCONT, .agent)
+            standby.signalEverything(SIGCONT)
             try session.run("truncate bulk; create table after as select 1 as one")
             try awaitClone(of: standby, in: cluster)
         }

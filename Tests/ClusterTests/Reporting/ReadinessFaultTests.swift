@@ -16,6 +16,23 @@ extension RealPostgres {
             return try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
         }
 
+        /// A standby with WAL that can't be fetched is promoted though it is not ready. So the power goes just
+        /// after both standbys have received one of the agent's own commits.
+        private func expectPromotion(
+            of standby: ClusterNode, afterLosing primary: ClusterNode, in cluster: Cluster
+        ) throws {
+            let session = try Session(primary.database, within: .seconds(10))
+            let before = try #require(try session.value("select pg_current_wal_flush_lsn()"))
+            let level = """
+                select count(*) from pg_stat_replication
+                where flush_lsn > '\(before)' and flush_lsn = pg_current_wal_flush_lsn()
+                """
+            try cluster.until("both standbys have all WAL") { try session.value(level) == "2" }
+            try [primary].losePower()
+            let view = try cluster.until(.primary(isNot: primary.name), seenBy: cluster.others(than: primary))
+            #expect(view.primary == standby.name, "\(standby.logTail())")
+        }
+
         @Test(
             "A minor update under all three servers is mended without hands, and a failover works afterwards",
             .tags(.minorVersions))
@@ -87,8 +104,7 @@ extension RealPostgres {
             try sound.expectEverywhere("could not translate RADIUS server name", of: broken)
             #expect(try broken.get("/replica").status == 503 && broken.get("/flycheck/pg").status == 500)
 
-            try primary.losePower()
-            #expect(try cluster.until(.primary(isNot: primary.name), seenBy: standbys).primary == sound.name)
+            try expectPromotion(of: sound, afterLosing: primary, in: cluster)
             try cluster.run(addInterface, inNetworkOf: broken)
             try cluster.until("the standby restarts, and lets clients in", within: Arena.timeout) {
                 (try? broken.value("select 1")) == "1"
@@ -203,8 +219,7 @@ extension RealPostgres {
             try cluster.until(.notReady(damaged, by: "libraries"))
             try primary.expectEverywhere("is not a valid data directory", of: damaged)
             #expect(try primary.command("status").output.contains("`matriarch reinit \(damaged.name)`"))
-            try primary.losePower()
-            #expect(try cluster.until(.primary(isNot: primary.name), seenBy: standbys).primary == sound.name)
+            try expectPromotion(of: sound, afterLosing: primary, in: cluster)
         }
 
         @Test("A proxy that refuses its clients makes its member not ready", arguments: ["on", "off"])
@@ -259,8 +274,7 @@ extension RealPostgres {
             #expect(try primary.command("status", "--check").status == 1)
             let view = try cluster.until(.notReady(closed, by: "replication"))
             #expect(view.members.filter { $0.ready == false }.map(\.name) == [closed.name])
-            try primary.losePower()
-            #expect(try cluster.until(.primary(isNot: primary.name), seenBy: standbys).primary == sound.name)
+            try expectPromotion(of: sound, afterLosing: primary, in: cluster)
         }
 
         @Test(
