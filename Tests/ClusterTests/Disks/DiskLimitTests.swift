@@ -129,8 +129,8 @@ extension RealPostgres {
             try cluster.until("\(standby.name) has stopped, and says what to do", within: Arena.timeout) {
                 try primary.view().member(standby.name)?.reason?.contains("drop data on the primary") == true
             }
-            // The disk has the others' size again, and is full of this member's own WAL. Neither its agent nor
-            // a Postgres that it has started again may see the room in between.
+            // The disk has the others' size again, and is full of this member's own WAL. Neither its agent
+            // nor a Postgres that it has started again may see the room in between.
             standby.signalEverything(SIGSTOP)
             try Tool.run(["mount", "-o", "remount,size=700m", disk])
             try fillWithWAL(standby)

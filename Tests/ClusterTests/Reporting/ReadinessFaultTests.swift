@@ -16,8 +16,8 @@ extension RealPostgres {
             return try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
         }
 
-        /// A standby with WAL that can't be fetched is promoted though it is not ready. So the power goes just
-        /// after both standbys have received one of the agent's own commits.
+        /// A standby with WAL that can't be fetched is promoted though it is not ready. So the power goes
+        /// just after both standbys have received one of the agent's own commits.
         private func expectPromotion(
             of standby: ClusterNode, afterLosing primary: ClusterNode, in cluster: Cluster
         ) throws {
