@@ -168,8 +168,14 @@ extension RealPostgres {
                 let session = try Session(primary.database, within: .seconds(5))
                 _ = try session.run("create table if not exists spin (n int)")
                 let pid = try #require(Int32(try session.value("select pg_backend_pid()") ?? ""))
+                // A backend notices the postmaster's death wherever it waits: for a standby, or in pg_sleep.
+                _ = try session.run("set synchronous_commit = local")
+                let loop = """
+                    do $$ begin loop
+                        insert into spin select count(*) from generate_series(1, 10000); commit;
+                    end loop; end $$
+                    """
                 // The client gives up; a backend that never reads its socket does not notice.
-                let loop = "do $$ begin loop insert into spin values (1); commit; end loop; end $$"
                 #expect(throws: SessionError.self) { try session.run(loop, within: .milliseconds(300)) }
                 let watcher = try Session(primary.database, within: Arena.timeout)
                 try cluster.until("the loop commits") {
@@ -179,10 +185,10 @@ extension RealPostgres {
                 let postmaster = try primary.process(.postmaster)
                 try primary.kill(.agent)
                 try primary.kill(.guardian)
-                try cluster.until("the guard's postmaster is gone", within: Arena.timeout) {
-                    !Processes.isAlive(postmaster)
-                }
-                #expect(Processes.isAlive(backend), "without an orphan this shows nothing")
+                let others = cluster.others(than: primary)
+                try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
+                #expect(!Processes.isAlive(postmaster))
+                try #require(Processes.isAlive(backend), "without an orphan this shows nothing")
                 try primary.start()
                 try cluster.until("the orphan is gone", within: Arena.timeout) { !Processes.isAlive(backend) }
                 try trial.writesGoOn()
