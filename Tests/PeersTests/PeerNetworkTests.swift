@@ -126,7 +126,8 @@ import Testing
         let dialer = try #require(one.network.dialers.values.first)
         var random = SystemRandomNumberGenerator()
         for _ in 0..<16 { _ = dialer.wait(at: BootClock.now(), limits, using: &random) }
-        stage.run(for: .seconds(1))
+        dialer.failure = nil
+        stage.runUntil("one more has failed") { dialer.failure != nil }
         let two = try station("pg2", port: port)
         two.network.setPeers([one.target(name: "pg1")])
         stage.runUntil("both are linked") { one.reaches("pg2") && two.reaches("pg1") }
