@@ -31,13 +31,13 @@ func readMutants(_ path: String) -> [Mutant] {
     }
 }
 
-/// The switch that the copy has and the product does not.
+/// The switch that the copy has and the product does not. Each module has its own, which needs no import.
 let switchCode = """
     import Glibc
 
     private let mutant = getenv("MUTANT").flatMap { Int(String(cString: $0)) }
 
-    public func isMutant(_ number: Int) -> Bool { mutant == number }
+    func isMutant(_ number: Int) -> Bool { mutant == number }
 
     """
 
@@ -50,7 +50,7 @@ let targets = [
 
 /// Writes the mutated tree; files that stay the same are left alone, so that a second build is short.
 func writeTree(_ mutants: [Mutant], to tree: String) throws {
-    var files = ["Sources/Consensus/Mutant.swift": switchCode]
+    var files: [String: String] = [:]
     for folder in ["Sources", "Tools", "Tests"] {
         for target in targets {
             guard let found = FileManager.default.enumerator(atPath: "\(folder)/\(target)") else { continue }
@@ -72,6 +72,8 @@ func writeTree(_ mutants: [Mutant], to tree: String) throws {
         }
         let after = mutant.after.replacingOccurrences(of: "MUTANT", with: "isMutant(\(index + 1))")
         files[mutant.file] = parts.joined(separator: after)
+        let module = mutant.file.split(separator: "/").prefix(2).joined(separator: "/")
+        files["\(module)/Mutant.swift"] = switchCode
     }
     for (path, text) in files {
         let place = "\(tree)/\(path)"
