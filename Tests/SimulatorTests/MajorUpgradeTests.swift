@@ -92,6 +92,44 @@ import Testing
         #expect(cluster.lostWrites == 0)
     }
 
+    @Test func clientsGoOnWritingUntilThePrimarysStateFileHasTheUpgrade() throws {
+        let cluster = whole()
+        let primary = cluster.machine(try #require(cluster.primary))
+        primary.diskStalledUntil = cluster.world.now + .seconds(20)
+        try ask(Self.begin, cluster, until: .preparing)
+        try untilWritten(cluster)
+        #expect(cluster.document?.upgrade?.phase == .preparing)
+        let end = cluster.run(within: .seconds(40)) { $0.document?.upgrade?.phase == .switched }
+        try #require(end != nil, "\(cluster.traceTail)")
+        try untilWritten(cluster)
+        try ask(.finish(dryRun: false), cluster, until: .finished)
+        expectEnd(cluster, on: 18)
+    }
+
+    @Test func aPrimaryWhoseStateFileMissedTheSwitchKeepsTheNewData() throws {
+        let cluster = whole()
+        let (clones, primary) = (cluster.clones, cluster.machine(try #require(cluster.primary)))
+        var stored: MajorUpgrade.Phase? { primary.agent.durable.hard.committed?.document.upgrade?.phase }
+        try ask(Self.begin, cluster, until: .preparing)
+        _ = cluster.run(within: .seconds(5)) { _ in stored == .preparing }
+        primary.diskStalledUntil = cluster.world.now + .seconds(60)
+        let end = cluster.run(within: .seconds(30)) { $0.document?.upgrade?.phase == .switched }
+        try #require(end != nil && stored == .preparing, "\(cluster.traceTail)")
+        // A crash lets any number of the stalled writes through; this one lets none.
+        let behind = primary.diskCopy
+        cluster.crash(primary.id)
+        cluster.putBack(primary.id, to: behind, .state)
+        cluster.isolate(primary.id)
+        primary.mend()
+        cluster.run(for: .seconds(10))
+        #expect(primary.postgres.upgrade?.stage.step == .converted && !primary.postgres.isAlive)
+        cluster.heal()
+        try untilWritten(cluster)
+        try ask(.finish(dryRun: false), cluster, until: .finished)
+        expectEnd(cluster, on: 18)
+        #expect(cluster.lostWrites == 0 && cluster.clones == clones)
+    }
+
     @Test func theNewVersionFailsOverWithoutTheReserveAndRollsBackToIt() throws {
         let cluster = whole()
         let system = cluster.document?.systemIdentifier

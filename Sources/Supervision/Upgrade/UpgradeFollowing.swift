@@ -30,7 +30,7 @@ extension Rule {
         why: "Until an upgrade is switched, abandoned or rolled back, no Postgres is started or promoted.",
         remedy:
             "bring back a majority of the voters, if one is missing; otherwise the upgrade ends by itself",
-        applies: { $0.isHeldForUpgrade && !killUnarmed.applies($0) },
+        applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
     static let stopOtherSystem = Rule(

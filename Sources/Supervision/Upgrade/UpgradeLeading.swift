@@ -38,6 +38,8 @@ extension Rule {
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
                 && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
+                // With a state file from before the upgrade, a restarted agent would undo a committed switch.
+                && node.store.ledger.isClean
         },
         action: { $0.advanceUpgrade(to: .stopping) })
 

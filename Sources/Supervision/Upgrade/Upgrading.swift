@@ -87,11 +87,11 @@ extension Node {
         return stage.step != .installed && !isReserve && store.data.state != .cloning
     }
 
+    /// pg_upgrade has worked on the local data, and no switch is known. The state file may be phases behind.
+    var isDataBarred: Bool { postgres.report?.upgrade?.step.barsOldData == true && !mustInstall }
+
     /// pg_upgrade has worked on the local data for an upgrade that did not come about.
-    var mustUndo: Bool {
-        guard let stage = postgres.report?.upgrade, stage.step.barsOldData else { return false }
-        return !mustInstall && !(upgradeStage != nil && view.upgrade?.phase.isUndecided == true)
-    }
+    var mustUndo: Bool { isDataBarred && !(upgradeStage != nil && view.upgrade?.phase.isUndecided == true) }
 
     /// Why an upgrade keeps this member from being promoted; nil when none does.
     var upgradeRefusal: String? {
