@@ -1,5 +1,6 @@
 import Consensus
 import Supervision
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -196,7 +197,7 @@ import Testing
     }
 
     @Test(
-        arguments: Loss.allCases,
+        .tags(.sweep), arguments: Loss.allCases,
         [MajorUpgrade.Phase.preparing, .stopping, .converting, .relinking, .switched])
     func aLossInAnyPhaseEndsInOneWholeCluster(_ loss: Loss, _ phase: MajorUpgrade.Phase) throws {
         for (delay, time) in [(0, 300), (40, 15_000)] {
@@ -225,7 +226,7 @@ import Testing
         #expect(cluster.lostWrites == 0 && cluster.clones == clones)
     }
 
-    @Test(arguments: Loss.allCases, [MajorUpgrade.Phase.finished, .rollingBack, .rolledBack])
+    @Test(.tags(.sweep), arguments: Loss.allCases, [MajorUpgrade.Phase.finished, .rollingBack, .rolledBack])
     func soDoesALossWhileItIsFinishedOrRolledBack(_ loss: Loss, _ phase: MajorUpgrade.Phase) throws {
         let cluster = whole()
         try switched(cluster)

@@ -27,7 +27,7 @@ struct SwarmTests {
         #expect(outcome.violation == nil && outcome.lostWrites > 0)
     }
 
-    @Test(arguments: 1...4 as ClosedRange<UInt64>)
+    @Test(.tags(.sweep), arguments: 1...4 as ClosedRange<UInt64>)
     func aFewSeedsGiveNoCauseForComplaint(_ seed: UInt64) {
         let outcome = simulation(seed, minutes: 2).run()
         #expect(outcome.violation == nil, "matriarch-simulate --seed \(seed) --minutes 2 shows why")

@@ -142,7 +142,7 @@ WITHOUT_CLUSTER = [
 CHECK = [
     replace(
         stage,
-        without=(*stage.without, *tagged("sweep"), "^PostgresTests"),
+        without=(*stage.without, *tagged("sweep"), "^PostgresTests", "^FuzzTests"),
         variables={"MATRIARCH_BIN": str(ROOT / ".build/debug")},
     )
     for stage in WITHOUT_CLUSTER
