@@ -115,10 +115,12 @@ public final class ClusterNode: Sendable {
     // MARK: The agent
 
     /// Starts the agent as the Postgres user, in its own process group, its output appended to the log.
-    public func start() throws {
+    /// - Parameter niceness: lets the other nodes of a crowded machine go first.
+    public func start(niceness: Int? = nil) throws {
         let machine = installation.machine
+        let nice = niceness.map { ["nice", "-n", "\($0)"] } ?? []
         let words =
-            place.prefix + withVolume + machine.asPostgres
+            nice + place.prefix + withVolume + machine.asPostgres
             + [programs["matriarchd"], "--config", configurationPath]
         lastStart.withLock { $0 = .current }
         let log = open(logPath, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
