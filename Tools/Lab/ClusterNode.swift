@@ -115,12 +115,10 @@ public final class ClusterNode: Sendable {
     // MARK: The agent
 
     /// Starts the agent as the Postgres user, in its own process group, its output appended to the log.
-    /// - Parameter niceness: lets the other nodes of a crowded machine go first.
-    public func start(niceness: Int? = nil) throws {
+    public func start() throws {
         let machine = installation.machine
-        let nice = niceness.map { ["nice", "-n", "\($0)"] } ?? []
         let words =
-            nice + place.prefix + withVolume + machine.asPostgres
+            place.prefix + withVolume + machine.asPostgres
             + [programs["matriarchd"], "--config", configurationPath]
         lastStart.withLock { $0 = .current }
         let log = open(logPath, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)

@@ -24,12 +24,9 @@ extension RealPostgres {
                     .run(
                         "select pg_create_physical_replication_slot('u' || n) from generate_series(1, 30) n"
                     )
-                // A voter talks to all members, and needs more than a fiftieth of two cores.
-                for spare in cluster.spares { try spare.start(niceness: 10) }
+                for spare in cluster.spares { try spare.start() }
                 try cluster.until(
                     .whole(everybody.map(\.name)), seenBy: [old], within: .seconds(600), every: .seconds(1))
-                let leader = try Footprint.measure([old.process(.agent)], over: .seconds(10))[0]
-                print("the leader's agent: \((leader.cpuShare * 100).rounded(toPlaces: 1)) % of a core")
 
                 try old.losePower()
                 let left = everybody.filter { $0.name != old.name }

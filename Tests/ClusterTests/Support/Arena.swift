@@ -148,9 +148,7 @@ final class Trial {
     init(_ cluster: Cluster) throws {
         self.cluster = cluster
         // Some hundred writes a second in all, however many endpoints: other clusters share the cores.
-        // Fewer where a crowd will join, since each of its members replays each commit on those cores.
-        let servers = max(cluster.nodes.count, cluster.spares.count)
-        writer = Writer(through: cluster.entrances, every: Writer.beat * servers)
+        writer = Writer(through: cluster.entrances, every: Writer.beat * cluster.nodes.count)
         watch = SingleWriterWatch(at: cluster.databaseEndpoints)
         try Writer.prepare(try cluster.primary().entrance)
         try writer.start()
