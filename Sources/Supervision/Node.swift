@@ -170,7 +170,8 @@ public struct Node: Sendable {
     /// Repeats what has not been answered.
     private mutating func beat() {
         let isOpening = leadership != nil && leadership?.primary.openedAt == nil
-        let isBusy = isOpening || switchover.isRunning || document == nil || absentees != nil
+        let isBusy =
+            isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
         seekCluster()
         seekVerdict()

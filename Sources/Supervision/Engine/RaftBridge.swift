@@ -38,7 +38,6 @@ extension Node {
             let offer = Message.offer(term: raft.term, entry, committed: entry.version)
             send(.consensus(offer), to: .member(gone.id))
         }
-
     }
 
     /// Keeps links to all members of the document. A node that is not listed, or has moved, also uses the

@@ -21,14 +21,14 @@ extension Node {
     mutating func seekCluster() {
         connectPeers(document)
         if let mine = myRecord {
-            if !isLeader, !mine.isDescribed(by: ownRecord) { tellWhereIAm() }
-            if mine.isDescribed(by: ownRecord) { joining.admitted() }
+            if mine.isDescribed(by: ownRecord) { return joining.admitted() }
+            // It asks all peers to update its record: a member at an outdated address hears no leader.
+            if !isLeader, joining.takeTurnToAsk(every: .seconds(1), at: now) { askToJoin() }
             return
         }
-        guard joining.takeTurnToAsk(every: Node.seekInterval, at: now) else { return }
-        if document == nil, let expected = settings.bootstrapExpect, isAtHome || bootstrap.grant != nil {
-            seekFounders(expected)
-        }
+        let interval: Duration = isKeptWaiting ? .seconds(2) : .milliseconds(200)
+        guard joining.takeTurnToAsk(every: interval, at: now) else { return }
+        if let expected = expectedFounders { seekFounders(expected) }
         guard document != nil || bootstrap.grant == nil else { return }
         guard document != nil || !settings.seeds.isEmpty || !joining.hintedPeers.isEmpty else { return }
         // The leader must learn whether the data is another cluster's, so wait until it has been inspected.
@@ -43,18 +43,19 @@ extension Node {
         send(.join(request), to: .everyone)
     }
 
-    /// The time between two rounds of bootstrap messages or join requests.
-    private static let seekInterval: Duration = .milliseconds(200)
+    /// Nil unless this node may still bootstrap a cluster.
+    private var expectedFounders: Int? {
+        document == nil && (isAtHome || bootstrap.grant != nil) ? settings.bootstrapExpect : nil
+    }
+
+    /// The node is refused, or others are admitted first. It asks seldom then, or many such nodes would keep
+    /// the voters from their heartbeats. A founder keeps its pace: only fresh answers stop its bootstrap.
+    var isKeptWaiting: Bool {
+        expectedFounders == nil && joining.waitingSince.map { now - $0 >= .seconds(3) } == true
+    }
 
     /// Whether the document has an outdated address for this member.
     var hasMoved: Bool { myRecord.map { $0.address != settings.member.address } ?? false }
-
-    /// Asks the leader to update the address, region or tags that the document has for this instance.
-    private mutating func tellWhereIAm() {
-        guard joining.takeTurnToAsk(every: .seconds(1), at: now) else { return }
-        // The request goes to all peers, because a member with an outdated address hears no leader.
-        askToJoin()
-    }
 
     /// What the settings say of this node.
     var ownRecord: Member {

@@ -10,6 +10,8 @@ struct Joining: Sendable {
     private(set) var refusal: (reason: String, by: MemberID)?
     /// When a member of a cluster last answered a join request.
     private(set) var answeredAt: Instant?
+    /// When the first of those answers came.
+    private(set) var waitingSince: Instant?
     private var askedAt: Instant?
 
     init(hintedPeers: [PeerAddress]) { self.hintedPeers = hintedPeers }
@@ -23,7 +25,7 @@ struct Joining: Sendable {
 
     /// - Returns: the reason of a refusal that differs from the last.
     mutating func answered(_ answer: JoinAnswer, by member: MemberID, at now: Instant) -> String? {
-        answeredAt = now
+        (answeredAt, waitingSince) = (now, waitingSince ?? now)
         guard let reason = answer.refusal else {
             // Only the member that refused can lift the refusal, because a non-leader never refuses.
             if refusal?.by == member { refusal = nil }
@@ -41,7 +43,7 @@ struct Joining: Sendable {
         return true
     }
 
-    mutating func admitted() { refusal = nil }
+    mutating func admitted() { (refusal, waitingSince) = (nil, nil) }
 
     func checkInvariants() {
         invariant(refusal == nil || answeredAt != nil, "this node is refused, and no member has answered")
