@@ -36,7 +36,6 @@ final class Agent {
     private var waiting: [NodeEvent] = []
     private var isStepping = false
     private var lastOpenPrimary: MemberID?
-    private var isGatheringDue = false
     private var timer: TimerID?
     private var answers: [RequestID: (CommandAnswer) -> Void] = [:]
     private var nextRequest: RequestID = 1
@@ -169,14 +168,11 @@ final class Agent {
     }
 
     /// Gathers them also after each change of primary, so that the page shows a failover when it is loaded.
+    /// A large cluster leaves that out: all members would encode their events for all others at one moment.
     private func gatherNews(ofPrimary primary: MemberID?) {
         defer { lastOpenPrimary = primary }
-        guard primary != nil, primary != lastOpenPrimary, !isGatheringDue else { return }
-        isGatheringDue = true
-        loop.after(Agent.takeoverRecordTime) { [weak self] in
-            self?.isGatheringDue = false
-            self?.gatherNews()
-        }
+        guard primary != nil, primary != lastOpenPrimary, helpers.peers.others.count <= 8 else { return }
+        loop.after(Agent.takeoverRecordTime) { [weak self] in self?.gatherNews() }
     }
 
     /// The time that a new primary gets to record its takeover, before its events are asked for.
