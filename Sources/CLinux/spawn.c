@@ -63,12 +63,8 @@ static void become(const struct clinux_command *command, int reports, pid_t pare
 }
 
 static void child(const struct clinux_command *command, int reports, pid_t parent) {
-    if (!command->detached) {
-        setpgid(0, 0);
-        become(command, reports, parent);
-    }
-    setsid();
-    pid_t grandchild = fork();
+    if (command->detached || command->own_session) setsid();
+    pid_t grandchild = command->detached ? fork() : 0;
     if (grandchild < 0) fail(reports, clinux_spawn_fork);
     if (grandchild == 0) {
         setpgid(0, 0);

@@ -86,11 +86,12 @@ public final class ChildProcess {
     ///   - deathSignal: sent to it when the *thread* that called this ends, so only for calls from a thread
     ///     that lives as long as the process; 0 for none.
     ///   - detached: a session of its own and no child of ours, so that it outlives us.
+    ///   - ownSession: a child that leads a session, as a service of systemd does.
     /// - Throws: the step that failed with its errno, the program's path in the detail.
     public static func spawn(
         executable: String, arguments: [String] = [], environment: [String: String]? = nil,
         workingDirectory: String? = nil, standardOutput: Output = .inherit, standardError: Output = .inherit,
-        deathSignal: Int32 = 0, detached: Bool = false
+        deathSignal: Int32 = 0, detached: Bool = false, ownSession: Bool = false
     ) throws(SystemError) -> ChildProcess {
         let output = try Plumbing(standardOutput, inherited: STDOUT_FILENO)
         let error = try Plumbing(standardError, inherited: STDERR_FILENO)
@@ -104,7 +105,8 @@ public final class ChildProcess {
                         var command = clinux_command(
                             executable: path, arguments: argumentList, environment: environmentList,
                             directory: directory, standard_input: -1, standard_output: output.childEnd,
-                            standard_error: error.childEnd, death_signal: deathSignal, detached: detached)
+                            standard_error: error.childEnd, death_signal: deathSignal, detached: detached,
+                            own_session: ownSession)
                         return clinux_spawn(&command, &pid, &pidfd)
                     }
                 }

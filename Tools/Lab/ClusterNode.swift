@@ -114,7 +114,10 @@ public final class ClusterNode: Sendable {
 
     // MARK: The agent
 
-    /// Starts the agent as the Postgres user, in its own process group, its output appended to the log.
+    /// Starts the agent as the Postgres user, its output appended to the log.
+    ///
+    /// Linux shares the processor among sessions first, and each process of Postgres has its own. In this
+    /// process's session all agents together would get as much as one backend.
     public func start() throws {
         let machine = installation.machine
         let words =
@@ -130,7 +133,8 @@ public final class ClusterNode: Sendable {
                 agent = try ChildProcess.spawn(
                     executable: try Tool.path(words[0]), arguments: Array(words.dropFirst()),
                     environment: Tool.variables(variables),
-                    workingDirectory: "/", standardOutput: .descriptor(log), standardError: .descriptor(log))
+                    workingDirectory: "/", standardOutput: .descriptor(log), standardError: .descriptor(log),
+                    ownSession: true)
             }
         }
     }

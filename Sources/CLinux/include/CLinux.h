@@ -58,7 +58,7 @@ struct clinux_command {
     const char *directory;
     int standard_input, standard_output, standard_error;
     int death_signal;
-    bool detached;
+    bool detached, own_session;
 };
 
 /// The step at which a spawn failed, to be told with its errno.
