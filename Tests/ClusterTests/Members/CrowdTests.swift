@@ -18,8 +18,8 @@ extension RealPostgres {
             try useSmallSegments(cluster)
             try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in
                 let (old, everybody) = (try cluster.primary(), cluster.nodes + cluster.spares)
-                try old.order(
-                    "config", "set", "shared_buffers=16MB")
+                for voter in cluster.nodes { try grantRealTime(to: voter) }
+                try old.order("config", "set", "shared_buffers=16MB")
                 try Session(old.database, within: Arena.timeout)
                     .run(
                         "select pg_create_physical_replication_slot('u' || n) from generate_series(1, 30) n"
@@ -40,6 +40,12 @@ extension RealPostgres {
                 }
                 try trial.expectNothingLost()
             }
+        }
+
+        /// The shipped unit lets the control thread take this priority (`LimitRTPRIO`), and the lab can't.
+        private func grantRealTime(to node: ClusterNode) throws {
+            let (priority, agent) = (Thread.realtimePriority, try node.process(.agent).pid)
+            try Tool.run(["chrt", "--rr", "--reset-on-fork", "--pid", "\(priority)", "\(agent)"])
         }
 
         /// Each base backup ends two WAL segments, and each member gets them: 16 MB would be too much.

@@ -148,7 +148,9 @@ final class Trial {
     init(_ cluster: Cluster) throws {
         self.cluster = cluster
         // Some hundred writes a second in all, however many endpoints: other clusters share the cores.
-        writer = Writer(through: cluster.entrances, every: Writer.beat * cluster.nodes.count)
+        // Each standby takes 4 % of a 2 GHz core to receive and replay those, so a crowd gets fewer.
+        let servers = max(cluster.nodes.count, cluster.spares.count)
+        writer = Writer(through: cluster.entrances, every: Writer.beat * servers)
         watch = SingleWriterWatch(at: cluster.databaseEndpoints)
         try Writer.prepare(try cluster.primary().entrance)
         try writer.start()
