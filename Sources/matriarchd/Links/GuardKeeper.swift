@@ -52,11 +52,8 @@ final class GuardKeeper {
     /// - Parameter timeout: the cluster's demote margin, which may differ from that of the local settings.
     func arm(epoch: Term, deadline: Instant, timeout: Duration) {
         self.timeout = timeout.nanoseconds
-        let request: GuardRequest =
-            known?.epoch == epoch
-            ? .renew(epoch: epoch, deadline: deadline.nanoseconds)
-            : .arm(epoch: epoch, deadline: deadline.nanoseconds)
-        ask(request)
+        let end = deadline.nanoseconds
+        ask(known?.epoch == epoch ? .renew(epoch: epoch, deadline: end) : .arm(epoch: epoch, deadline: end))
     }
 
     func disarm(epoch: Term) { ask(.disarm(epoch: epoch)) }
@@ -170,6 +167,8 @@ final class GuardKeeper {
             report(state)
         case .success(.refused(let state, let reason, let explanation)):
             if reason == "superseded" { return superseded() }
+            // A renewal may cross the news that the guard is disarmed.
+            if case .renew = request, reason == "unarmed" { return report(state) }
             Log.warning("the guard refuses \(request): \(explanation)", [("reason", reason)])
             report(state)
         case .failure: break  // `lost` follows

@@ -33,9 +33,8 @@ struct Configure {
             try Roles(context: context).bringRoles(session, configuration)
             tryToBringSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
-            do { try ApplicationFunctions(context: context).bringFunctions(session) } catch {
-                // Nothing depends on the functions, so clients do not wait for them.
-                Log.warning("the functions for applications are missing", [("error", "\(error)")])
+            attempt(orWarn: "the functions for applications are missing") {
+                try ApplicationFunctions(context: context).bringFunctions(session)
             }
             do { try ReadOnlyMode(context: context, session: session).bring(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
@@ -69,8 +68,16 @@ struct Configure {
 
     /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
     private func tryToBringSlots(_ session: Session, _ wanted: [String], in context: OperationContext) {
-        do { try PhysicalSlots(context: context).bringSlots(session, wanted) } catch {
-            Log.warning("a member may lack its replication slot", [("error", "\(error)")])
+        attempt(orWarn: "a member may lack its replication slot") {
+            try PhysicalSlots(context: context).bringSlots(session, wanted)
+        }
+    }
+
+    /// For a step that clients do not wait for. A planned stop may end its session, which needs no warning.
+    private func attempt(orWarn lack: String, _ step: () throws -> Void) {
+        do { try step() } catch {
+            let isEnded = (error as? PostgresError).map { $0.kind == .lost || $0.state?.code == "57P01" }
+            (isEnded == true ? Log.info : Log.warning)(lack, [("error", "\(error)")])
         }
     }
 
