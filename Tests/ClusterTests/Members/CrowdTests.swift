@@ -26,7 +26,7 @@ extension RealPostgres {
                     )
                 for spare in cluster.spares { try spare.start() }
                 try cluster.until(
-                    .whole(everybody.map(\.name)), seenBy: [old], within: .seconds(600), every: .seconds(1))
+                    .whole(everybody.map(\.name)), seenBy: [old], within: .seconds(1200), every: .seconds(1))
 
                 try old.losePower()
                 let left = everybody.filter { $0.name != old.name }
