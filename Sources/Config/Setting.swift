@@ -106,7 +106,6 @@ public struct Setting: Sendable {
 
     /// Those that `matriarch config set` changes for the whole cluster.
     public static let shared = all.filter { $0.change == .shared }
-
 }
 
 extension Configuration {

@@ -51,6 +51,7 @@ public struct Node: Sendable {
     private(set) var now: Instant
     private(set) var effects: [NodeEffect] = []
     public private(set) var decision = Decision(rule: "start", reason: nil)
+    private(set) var ruleSince: Instant
     private var fitness = Fitness.unfit
     private var pulse: Pulse
     private var hasExited = false
@@ -76,7 +77,7 @@ public struct Node: Sendable {
     ) {
         (self.settings, self.rules, self.nonce) = (settings, rules, nonce)
         (me, instance) = (settings.member.id, durable.instance)
-        (self.now, startedAt, nextWake) = (now, now, now)
+        (self.now, startedAt, nextWake, ruleSince) = (now, now, now, now)
         life = StateSequence(began: durable.sequence, reached: durable.sequence)
         raft = Raft(
             identity: Sender(member: me, instance: instance, nonce: nonce), hard: durable.hard,
@@ -206,6 +207,7 @@ public struct Node: Sendable {
     private mutating func decide() -> Action {
         for rule in rules where rule.applies(self) {
             let action = rule.action(self)
+            if rule.name != decision.rule { ruleSince = now }
             decision = Decision(rule: rule.name, reason: action.reason)
             return action
         }

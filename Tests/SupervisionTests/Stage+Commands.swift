@@ -30,6 +30,8 @@ extension Stage {
         case "checks": showChecks()
         case "show": show()
         case "explain": explain()
+        case "reason": say(node?.ownReport().reason ?? "none")
+        case "hung-write": beginHungWrite()
         default: try performAsPeer(command)
         }
     }
@@ -270,6 +272,13 @@ extension Stage {
         case .tidy: postgres.upgrade = nil
         case .tend: break
         }
+    }
+
+    private func beginHungWrite() {
+        guard var record = node?.store.data else { return }
+        record.copiesBegun = (record.copiesBegun ?? 0) + 1
+        _ = node?.store.replace(record)
+        feed(.tick)
     }
 
     private func changeDisk(_ command: ScriptCommand) {

@@ -18,10 +18,7 @@ extension Node {
         }
         switch message {
         case .appendAnswer, .voteAnswer:
-            guard let channel = peers.channel(of: member) else {
-                return .send(envelope, to: .member(member))
-            }
-            return .send(envelope, to: .channel(channel))
+            return .send(envelope, to: peers.channel(of: member).map { .channel($0) } ?? .member(member))
         case .preVote, .vote, .append, .timeoutNow, .release, .offer:
             return .send(envelope, to: .member(member))
         }

@@ -62,5 +62,4 @@ struct Health: Sendable {
         isCutOff = streamMissedSince.map { now - $0 >= Self.streamTimeout } ?? false
         return isCutOff != wasCutOff
     }
-
 }

@@ -28,8 +28,10 @@ extension Node {
         report.version = postgres.report?.version
         report.unfit = unfitToTakeOver
         report.unfitForQuorum = settings.unfitForQuorum
-        report.reason =
-            graveError ?? decision.reason ?? openingObstacle ?? healthWarning ?? standbyObstacle
+        // A member at work writes its state file now and then. Only a slow write is worth a word.
+        let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
+        let wait = isBriefWrite && isServing ? nil : decision.reason
+        report.reason = graveError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
         report.primaryFault = health.primaryFault
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes

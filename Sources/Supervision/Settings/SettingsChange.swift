@@ -133,7 +133,6 @@ extension Node {
         let isLonger = wanted > document.leaseMilliseconds
         return isLonger && !document.members.allSatisfy { raft.holdsNewest($0.id) } ? nil : wanted
     }
-
 }
 
 extension ClusterDocument {
