@@ -164,7 +164,35 @@ import Testing
                 }
                 try a.perform(.configure(a.configuration(with: nil)))
                 #expect(try Files.readText(AccessRules.hbaFile(a.postgres)) == plain)
-                #expect(!Files.exists(ClientClasses.file(a.postgres)) && a.refusal(of: "bob", "b") == "")
+                #expect(try Files.readText(ClientClasses.file(a.postgres)) == ClientClasses.blank)
+                #expect(a.refusal(of: "bob", "b") == "")
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func theProxyHasAnAliasBeforeTheFirstClassesAndItPassesNoAddressRule() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try AccessTests.server()
+                let blank = try a.alias(of: "10.1.0.1")
+                #expect(try a.alias(of: "fd00::1") == blank)
+                #expect(try a.method(for: "bob", "postgres", from: blank) == "scram-sha-256")
+
+                let rules = "host all bob 10.0.0.0/8 reject\nhost all all all trust"
+                let next = a.configuration(with: try .checked(rules: rules, ident: ""))
+                #expect(try AccessRules.write(next, a.postgres))
+                let first = try a.alias(of: "10.1.0.1")
+                #expect(first != blank)
+                #expect(try a.method(for: "bob", "postgres", from: first) == "scram-sha-256")
+                try a.perform(.configure(next))
+                #expect(try a.method(for: "bob", "postgres", from: blank) == "reject")
+                #expect(try a.method(for: "bob", "postgres", from: try a.alias(of: "192.0.2.1")) == "trust")
+
+                // An agent of release 0.3 leaves no file.
+                try a.perform(.configure(a.configuration(with: nil)))
+                try Files.removeDurably(ClientClasses.file(a.postgres))
+                try a.perform(.configure(a.configuration(with: nil)))
+                #expect(try a.alias(of: "10.1.0.1") == blank)
             }
         }
     }

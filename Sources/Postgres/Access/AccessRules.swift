@@ -95,14 +95,14 @@ package struct AccessRules {
     }
 
     private func write() throws -> Bool {
-        let inUse = try? Files.readText(ClientClasses.file(instance))
+        let inUse = Self.classesInUse(instance) ?? ClientClasses.blank
         var former: [String] = []
         if !isRunning {
             try writeClasses()
-        } else if inUse == nil {
+        } else if classes != nil, inUse == ClientClasses.blank {
             // The present rules name no address, so they treat the aliases rightly.
             if try writeClasses() { Deadline.pause(Self.proxyDelay) }
-        } else if let classes, let inUse, inUse != classes.text, failure == nil {
+        } else if let classes, inUse != classes.text, failure == nil {
             let section = present.firstRange(of: Self.aliasHeading).map { present[$0.lowerBound...] } ?? ""
             // If somebody has damaged the file, the former aliases are refused.
             former = classes.formerLines(of: inUse, in: (try? HBARule.all(in: String(section))) ?? [])
@@ -126,11 +126,11 @@ package struct AccessRules {
     /// - Returns: whether the proxy's file changed.
     @discardableResult
     private func writeClasses() throws -> Bool {
-        let path = ClientClasses.file(instance)
-        if let classes { return try Files.replaceIfDifferent(path, classes.text) }
-        guard Files.exists(path) else { return false }
-        try Files.removeDurably(path)
-        return true
+        try Files.replaceIfDifferent(ClientClasses.file(instance), classes?.text ?? ClientClasses.blank)
+    }
+
+    private static func classesInUse(_ instance: PostgresInstance) -> String? {
+        try? Files.readText(ClientClasses.file(instance))
     }
 
     /// - Returns: whether Postgres must reload its files.
@@ -143,7 +143,7 @@ package struct AccessRules {
     /// the former ones go.
     static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
         let instance = context.instance
-        if Files.exists(pendingMarker(instance)) || Files.exists(ClientClasses.file(instance)) {
+        if Files.exists(pendingMarker(instance)) || classesInUse(instance) != ClientClasses.blank {
             if try SpareLogin.excluded(during: { try AccessRules(configuration, instance).retireClasses() }) {
                 _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
                 // The postmaster has handled the signal before it accepts the second session after it.

@@ -9,11 +9,15 @@ package struct ClientClasses {
     /// Limits of the generated lines. Postgres goes through them at each login.
     static let mostLines = 5000
     private static let mostBytes = 400 << 10
+    /// No class has this alias, because it ends in 0.
+    private static let blankAlias = IPNetwork([127, 128, 1, 0], length: 32)
+    /// The proxy's file while the rules need no classes. With it, no client waits for the first ones.
+    static let blank = IPNetwork.everywhere.map { "\($0) \(blankAlias.host)\n" }.joined()
 
     /// Sorted by network.
     private(set) var classes: [(network: IPNetwork, alias: IPNetwork)] = []
-    /// Each rule for the aliases of its networks, and then a refusal of all aliases.
-    private(set) var hbaLines: [String] = []
+    /// A refusal of the blank alias, each rule for the aliases of its networks, and a refusal of all aliases.
+    private(set) var hbaLines: [String] = [refusal(of: blankAlias)]
 
     package static func file(_ instance: PostgresInstance) -> String {
         instance.runtimeDirectory + "/client-classes"
