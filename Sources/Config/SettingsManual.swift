@@ -94,7 +94,7 @@ public enum SettingsManual {
 
     private static func sampleEntry(_ setting: Setting) -> String {
         let facts = "Default: \(setting.defaultText). Allowed: \(setting.allowed). \(setting.changeText)"
-        let comments = wrapped(setting.help, at: 98) + wrapped(facts, at: 98)
+        let comments = setting.help.wrapped(at: 98) + facts.wrapped(at: 98)
         let lines = comments.map { "# " + $0 } + ["#" + setting.sampleLine]
         return "\n" + lines.map { $0 + "\n" }.joined()
     }
@@ -105,20 +105,7 @@ public enum SettingsManual {
         facts.append(setting.changeText)
         if let example = setting.example { facts.append("Example: `\(setting.key) = '\(example)'`") }
         let list = facts.map { "- " + $0 }.joined(separator: "\n")
-        return "\n### `\(setting.key)`\n\n" + wrapped(setting.help, at: 100).joined(separator: "\n")
+        return "\n### `\(setting.key)`\n\n" + setting.help.wrapped(at: 100).joined(separator: "\n")
             + "\n\n\(list)\n"
-    }
-
-    private static func wrapped(_ text: String, at width: Int) -> [String] {
-        var lines: [String] = []
-        var line = ""
-        for word in text.split(separator: " ") {
-            if !line.isEmpty, line.count + 1 + word.count > width {
-                lines.append(line)
-                line = ""
-            }
-            line += (line.isEmpty ? "" : " ") + word
-        }
-        return lines + [line]
     }
 }

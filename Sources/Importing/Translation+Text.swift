@@ -1,3 +1,5 @@
+internal import Config
+
 extension Translation {
     private static let width = 108
 
@@ -20,15 +22,8 @@ extension Translation {
     }
 
     private static func comment(_ text: String, first: String = "# ", further: String = "# ") -> String {
-        var (lines, line) = ("", "")
-        for word in text.printable.split(separator: " ") {
-            if !line.isEmpty, line.utf8.count + word.utf8.count >= width {
-                lines += line + "\n"
-                line = ""
-            }
-            line += (line.isEmpty ? (lines.isEmpty ? first : further) : " ") + word
-        }
-        return lines + line + "\n"
+        let lines = text.printable.wrapped(at: width - first.count, length: \.utf8.count)
+        return first + lines.joined(separator: "\n" + further) + "\n"
     }
 }
 

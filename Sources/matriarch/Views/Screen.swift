@@ -1,3 +1,4 @@
+import Config
 import Platform
 
 /// Where an answer is shown: how wide it may be, and whether colours are understood there.
@@ -63,17 +64,7 @@ struct Screen {
     func hang(_ text: String, behind heading: String) -> [String] {
         let (text, indent) = (StandardOutput.visible(text), Screen.length(of: heading))
         guard let width, width > indent + Screen.narrowest else { return [heading + text] }
-        var lines: [String] = []
-        var line = ""
-        for word in text.split(separator: " ") {
-            let length = Screen.length(of: line) + 1 + Screen.length(of: String(word))
-            if !line.isEmpty, indent + length > width {
-                lines.append(line)
-                line = ""
-            }
-            line += (line.isEmpty ? "" : " ") + word
-        }
-        lines.append(line)
+        let lines = text.wrapped(at: width - indent, length: Screen.length)
         let blank = String(repeating: " ", count: indent)
         return lines.enumerated().map { ($0 == 0 ? heading : blank) + $1 }
     }
