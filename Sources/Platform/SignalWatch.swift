@@ -26,15 +26,12 @@ public final class SignalWatch {
         let fd = try system("signalfd") { signalfd(-1, &set, Int32(SFD_NONBLOCK) | Int32(SFD_CLOEXEC)) }
         self.fd = fd
         self.loop = loop
-        do {
+        try closingOnFailure(fd) { () throws(SystemError) in
             try loop.watch(fd, .read) { _ in
                 var info = signalfd_siginfo()
                 let size = MemoryLayout<signalfd_siginfo>.size
                 while read(fd, &info, size) == size { handler(Int32(info.ssi_signo)) }
             }
-        } catch {
-            close(fd)
-            throw error
         }
     }
 

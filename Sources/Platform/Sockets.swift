@@ -34,7 +34,7 @@ public enum Sockets {
         on address: SocketAddress, kind: Kind = .stream, mode: UInt32 = 0o600
     ) throws(SystemError) -> Int32 {
         let fd = try make(address, kind)
-        do {
+        try closingOnFailure(fd) { () throws(SystemError) in
             if case .unix(let path) = address {
                 unlink(path)
             } else {
@@ -44,11 +44,8 @@ public enum Sockets {
             try system("bind", "\(address)") { address.withSockaddr { bind(fd, $0, $1) } }
             if case .unix(let path) = address { try system("chmod", path) { chmod(path, mode) } }
             try system("listen", "\(address)") { Glibc.listen(fd, backlog) }
-            return fd
-        } catch {
-            close(fd)
-            throw error
         }
+        return fd
     }
 
     /// Begins to connect. The descriptor becomes writable when that is done; `connectionError` says how it
@@ -59,8 +56,9 @@ public enum Sockets {
         to address: SocketAddress, kind: Kind = .stream, from source: SocketAddress? = nil
     ) throws(SystemError) -> Int32 {
         let fd = try make(address, kind)
-        do throws(SystemError) {
+        try closingOnFailure(fd) { () throws(SystemError) in
             if let source {
+                try set(fd, Int32(IPPROTO_IP), bindAddressNoPort, 1)
                 try system("bind", "\(source)") { source.withSockaddr { bind(fd, $0, $1) } }
             }
             let result = address.withSockaddr { Glibc.connect(fd, $0, $1) }
@@ -68,55 +66,28 @@ public enum Sockets {
             if result != 0, code != EINPROGRESS, code != EINTR {
                 throw SystemError(call: "connect", code: code, detail: "\(address)")
             }
-            return fd
-        } catch {
-            close(fd)
-            throw error
         }
+        return fd
     }
 
     /// Linux's `IP_BIND_ADDRESS_NO_PORT`. Without it `bind` searches for a port that no connection to any
-    /// server has, nor one in TIME_WAIT, and a busy alias runs out of ports.
+    /// server has, nor one in TIME_WAIT, and a busy source runs out of ports.
     private static let bindAddressNoPort: Int32 = 24
-
-    /// Begins to connect to an IPv4 address of this machine from a loopback alias, as `connect` does.
-    public static func connect(to address: SocketAddress, alias: [UInt8]) throws(SystemError) -> Int32 {
-        guard case .ipv4 = address else {
-            throw SystemError(call: "connect", code: EAFNOSUPPORT, detail: "\(address)")
-        }
-        let source = SocketAddress.ipv4(alias, port: 0)
-        let fd = try system("socket") { socket(AF_INET, Kind.stream.type, 0) }
-        do throws(SystemError) {
-            try set(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-            try set(fd, Int32(IPPROTO_IP), bindAddressNoPort, 1)
-            try system("bind", source.host) { source.withSockaddr { bind(fd, $0, $1) } }
-            try system("connect", "\(address)") { () -> Int32 in
-                address.withSockaddr { Glibc.connect(fd, $0, $1) == 0 || errno == EINPROGRESS ? 0 : -1 }
-            }
-            return fd
-        } catch {
-            close(fd)
-            throw error
-        }
-    }
 
     /// Begins to connect a socket whose reads and writes block, each for at most `seconds`. The first of them
     /// says how the connection ended.
     public static func connectBlocking(to address: SocketAddress, seconds: Int) throws(SystemError) -> Int32 {
         let fd = try connect(to: address)
         var limit = timeval(tv_sec: seconds, tv_usec: 0)
-        do throws(SystemError) {
+        try closingOnFailure(fd) { () throws(SystemError) in
             try system("fcntl") { fcntl(fd, F_SETFL, 0) }
             for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
                 try system("setsockopt") {
                     setsockopt(fd, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
                 }
             }
-            return fd
-        } catch {
-            close(fd)
-            throw error
         }
+        return fd
     }
 
     /// Takes one waiting connection; nil when none waits (or the one that did has gone again).
@@ -254,11 +225,8 @@ public enum Sockets {
         }
         let fd = try system("socket", "\(address)") { socket(address.family, kind.type, 0) }
         if case .unix = address { return fd }
-        do {
+        try closingOnFailure(fd) { () throws(SystemError) in
             try set(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-        } catch {
-            close(fd)
-            throw error
         }
         return fd
     }

@@ -46,3 +46,13 @@ public func system<Result: FixedWidthInteger & SignedInteger>(
         if code != EINTR { throw SystemError(call: call, code: code, detail: detail()) }
     }
 }
+
+/// Sets a new descriptor up, and closes it when that fails.
+public func closingOnFailure(_ fd: Int32, _ setUp: () throws(SystemError) -> Void) throws(SystemError) {
+    do {
+        try setUp()
+    } catch {
+        close(fd)
+        throw error
+    }
+}

@@ -83,11 +83,8 @@ public final class ControlServer {
         // Everybody may connect: who may do what is decided by the credentials.
         let listener = try Sockets.listen(on: .unix(path), mode: 0o666)
         self.listener = listener
-        do {
+        try closingOnFailure(listener) { () throws(SystemError) in
             try loop.watch(listener, .read) { [unowned self] _ in accept() }
-        } catch {
-            close(listener)
-            throw error
         }
     }
 
@@ -156,12 +153,7 @@ public final class ControlServer {
     private func accept() {
         do {
             guard let (fd, _) = try Sockets.accept(listener) else { return }
-            do throws(SystemError) {
-                try admit(fd)
-            } catch {
-                close(fd)
-                throw error
-            }
+            try closingOnFailure(fd) { () throws(SystemError) in try admit(fd) }
         } catch {
             Log.warning("a connection to the control socket failed", [("error", "\(error)")])
         }

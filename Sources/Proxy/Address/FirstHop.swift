@@ -56,7 +56,8 @@ extension Session {
         guard let entry = worker.hopSettings?.entry else { return connectFailed("this node has no Postgres") }
         (leg, serverAddress) = (.alias, address)
         do {
-            try awaitConnection(try Sockets.connect(to: entry, alias: try worker.classes.alias(of: peer)))
+            let alias = SocketAddress.ipv4(try worker.classes.alias(of: peer), port: 0)
+            try awaitConnection(try Sockets.connect(to: entry, from: alias))
         } catch {
             connectFailed("\(error)")
         }

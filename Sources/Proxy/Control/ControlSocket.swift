@@ -48,7 +48,7 @@ final class ControlSocket {
             listener = try Sockets.listen(on: .unix(path), kind: .packets)
         }
         self.listener = listener
-        do {
+        try closingOnFailure(listener) { () throws(SystemError) in
             try loop.watch(listener, .read) { [unowned self] _ in accept() }
             if let upgradeState { (book, hopSettings) = (upgradeState.book, upgradeState.hopSettings) }
             if let agent = upgradeState?.agent {
@@ -56,9 +56,6 @@ final class ControlSocket {
                 self.agent = agent
                 delegate.take(hasAgent: true)
             }
-        } catch {
-            close(listener)
-            throw error
         }
     }
 
@@ -94,7 +91,7 @@ final class ControlSocket {
     }
 
     private func admit(_ fd: Int32) throws(SystemError) {
-        do throws(SystemError) {
+        try closingOnFailure(fd) { () throws(SystemError) in
             let peer = try Sockets.peerCredentials(fd)
             if peer.uid != 0, peer.uid != getuid() {
                 Log.warning(
@@ -111,9 +108,6 @@ final class ControlSocket {
             }
             try loop.watch(fd, .read) { [unowned self] _ in receive(from: fd) }
             connections.insert(fd)
-        } catch {
-            close(fd)
-            throw error
         }
     }
 
