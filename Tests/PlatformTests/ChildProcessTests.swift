@@ -101,6 +101,15 @@ struct ChildProcessTests {
         try child.signal(SIGKILL)
     }
 
+    @Test(arguments: [false, true]) func aChildLeadsASessionOnlyOnRequest(ownSession: Bool) throws {
+        let child = try ChildProcess.spawn(
+            executable: "/bin/sleep", arguments: ["60"], ownSession: ownSession)
+        #expect(ProcessTable.entry(child.pid)?.parent == getpid() && getpgid(child.pid) == child.pid)
+        #expect(getsid(child.pid) == (ownSession ? child.pid : getsid(0)))
+        try child.signal(SIGKILL)
+        #expect(child.wait(until: inSeconds(20)) != nil)
+    }
+
     @Test func progressIsSeenWhileTheProgramRuns() throws {
         let child = try ChildProcess.spawn(
             executable: "/bin/sh", arguments: ["-c", "echo one; read line < /dev/null; echo two >&2"],

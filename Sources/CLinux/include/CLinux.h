@@ -67,10 +67,11 @@ enum clinux_spawn_step {
     clinux_spawn_parent_gone, clinux_spawn_exec,
 };
 
-/// Starts `command` in a process group of its own (a session of its own when detached), with default signal
-/// handlers, an empty mask and no descriptor above 2. Returns clinux_spawn_ok once the program really runs,
-/// else the failing step with errno set and no child left behind. `pidfd` is -1 when a detached program has
-/// ended before it could be opened. The death signal follows the forking *thread*, not the process.
+/// Starts `command` in a process group of its own, and with `detached` or `own_session` in a new session. It
+/// has default signal handlers, an empty mask and no descriptor above 2. Returns clinux_spawn_ok once the
+/// program really runs, else the failing step with errno set and no child left behind. `pidfd` is -1 when a
+/// detached program has ended before it could be opened. The death signal follows the forking *thread*, not
+/// the process.
 enum clinux_spawn_step clinux_spawn(const struct clinux_command *command, pid_t *pid, int *pidfd);
 
 /// Whether something (NTP, PTP) keeps the clock on the wall right: 1 or 0, -1 when the kernel does not say.
