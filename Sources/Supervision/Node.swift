@@ -51,6 +51,7 @@ public struct Node: Sendable {
     private(set) var now: Instant
     private(set) var effects: [NodeEffect] = []
     public private(set) var decision = Decision(rule: "start", reason: nil)
+    /// When the rule of `decision` began to apply.
     private(set) var ruleSince: Instant
     private var fitness = Fitness.unfit
     private var pulse: Pulse

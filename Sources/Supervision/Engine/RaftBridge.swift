@@ -18,7 +18,10 @@ extension Node {
         }
         switch message {
         case .appendAnswer, .voteAnswer:
-            return .send(envelope, to: peers.channel(of: member).map { .channel($0) } ?? .member(member))
+            guard let channel = peers.channel(of: member) else {
+                return .send(envelope, to: .member(member))
+            }
+            return .send(envelope, to: .channel(channel))
         case .preVote, .vote, .append, .timeoutNow, .release, .offer:
             return .send(envelope, to: .member(member))
         }

@@ -52,8 +52,11 @@ final class GuardKeeper {
     /// - Parameter timeout: the cluster's demote margin, which may differ from that of the local settings.
     func arm(epoch: Term, deadline: Instant, timeout: Duration) {
         self.timeout = timeout.nanoseconds
-        let end = deadline.nanoseconds
-        ask(known?.epoch == epoch ? .renew(epoch: epoch, deadline: end) : .arm(epoch: epoch, deadline: end))
+        let request: GuardRequest =
+            known?.epoch == epoch
+            ? .renew(epoch: epoch, deadline: deadline.nanoseconds)
+            : .arm(epoch: epoch, deadline: deadline.nanoseconds)
+        ask(request)
     }
 
     func disarm(epoch: Term) { ask(.disarm(epoch: epoch)) }
@@ -168,8 +171,9 @@ final class GuardKeeper {
         case .success(.refused(let state, let reason, let explanation)):
             if reason == "superseded" { return superseded() }
             // A renewal may cross the news that the guard is disarmed.
-            if case .renew = request, reason == "unarmed" { return report(state) }
-            Log.warning("the guard refuses \(request): \(explanation)", [("reason", reason)])
+            let isCrossed = if case .renew = request { reason == "unarmed" } else { false }
+            let log = isCrossed ? Log.info : Log.warning
+            log("the guard refuses \(request): \(explanation)", [("reason", reason)])
             report(state)
         case .failure: break  // `lost` follows
         }
