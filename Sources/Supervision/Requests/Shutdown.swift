@@ -29,7 +29,7 @@ extension Rule {
         name: "stop-postgres", why: "The node was told to stop.",
         applies: { node in
             node.isStopping && node.isAlive && !node.switchover.isRunning && !node.isSwitchoverPending
-                && !node.takesVoteBackFirst
+                && !node.takesVoteBackFirst && !node.awaitsStopCandidate
         },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 

@@ -47,9 +47,17 @@ extension Node {
 
     /// Why this member is not chosen unless it is named. A missing vote is given as the reason only when
     /// there is no other.
-    func refusalUnnamed(of member: MemberID, in region: String) -> String? {
+    func refusalUnnamed(of member: MemberID, in region: String?) -> String? {
         let votes = document?.voters.contains(member) ?? false
         return refusal(of: member, unlessVoter: votes, in: region) ?? refusal(of: member, in: region)
+    }
+
+    /// Why none of the members, or none of those in `region`, can take over.
+    func noCandidateReason(in region: String? = nil) -> String {
+        let why = (document?.members ?? []).filter { $0.id != me && (region == nil || $0.region == region) }
+            .compactMap { refusalUnnamed(of: $0.id, in: region) }
+        let text = why.isEmpty ? "there is no other member" : why.joined(separator: "; ")
+        return "no member can take over: \(text)"
     }
 
     /// The member that takes over when this node is stopped.
@@ -61,6 +69,17 @@ extension Node {
         let voters = candidates.filter(canLeadOn)
         let able = voters.isEmpty ? spares.filter(canLeadOn) : voters
         return able.first { slotsLeft(behindBy: $0) == nil } ?? able.first
+    }
+
+    /// Whether a planned stop keeps the primary open for a member that can soon take over. Two leases outlast
+    /// a boot wait, and a report from before a WAL switch.
+    var awaitsStopCandidate: Bool {
+        guard isOpen, !isPaused, !isReleased, let document, let since = requests.stoppingSince,
+            now - since < min(raft.timings.lease * 2, raft.timings.switchoverTimeout)
+        else { return false }
+        return document.members.contains {
+            isAboutToBeAble($0.id, in: document.primaryRegion, isNamed: false) && canLeadOn($0.id)
+        }
     }
 
     /// Whether the other reachable voters are a majority. Otherwise a successor could not keep the
@@ -82,7 +101,7 @@ extension Node {
         guard isStopping, !isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
         if isPaused { return "the cluster is paused" }
         let able: [MemberID] = candidates + spares
-        if able.isEmpty { return "no member can take over" }
+        if able.isEmpty { return noCandidateReason() }
         if able.contains(where: canLeadOn) { return "the switchover did not happen in time" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")

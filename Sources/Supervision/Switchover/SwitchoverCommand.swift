@@ -38,10 +38,7 @@ extension Node {
         if isMoving, let refusal = refusalToMove(to: region, target: wanted, document) { return refusal }
         let candidates = isMoving ? candidates(in: region) : heirs
         if wanted == nil, candidates.isEmpty {
-            let why = document.members.filter { $0.id != me && (!isMoving || $0.region == region) }
-                .compactMap { refusalUnnamed(of: $0.id, in: region) }
-            let text = why.isEmpty ? "there is no other member" : why.joined(separator: "; ")
-            let reason = "no member can take over: \(text)"
+            let reason = noCandidateReason(in: isMoving ? region : nil)
             let passes = document.members.contains { isAboutToBeAble($0.id, in: region, isNamed: isMoving) }
             return passes ? .tryAgain(reason) : .refused(reason)
         }
