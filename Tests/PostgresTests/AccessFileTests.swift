@@ -135,4 +135,14 @@ import Testing
         #expect(try aliases(many).count == 1002)
         #expect(throws: AccessError.self) { try aliases(many + Array(repeating: "10.0.0.0/8", count: 5)) }
     }
+
+    @Test func theRefusalsOfAliasesDoNotCountTowardsTheLimitOfLines() throws {
+        func lines(of count: Int) throws -> [String] {
+            let rules = try HBARule.all(in: String(repeating: "host all all all md5\n", count: count))
+            return try ClientClasses(rules, OwnNetworks()).hbaLines
+        }
+        let most = try lines(of: 5000)
+        #expect(most.count == 5002 && most[0].hasSuffix("127.128.1.0/32  reject"))
+        #expect(throws: AccessError.self) { try lines(of: 5001) }
+    }
 }

@@ -17,7 +17,7 @@ package struct ClientClasses {
     /// Sorted by network.
     private(set) var classes: [(network: IPNetwork, alias: IPNetwork)] = []
     /// A refusal of the blank alias, each rule for the aliases of its networks, and a refusal of all aliases.
-    private(set) var hbaLines: [String] = [refusal(of: blankAlias)]
+    private(set) var hbaLines: [String] = []
 
     package static func file(_ instance: PostgresInstance) -> String {
         instance.runtimeDirectory + "/client-classes"
@@ -57,7 +57,7 @@ package struct ClientClasses {
                         + "address of rules for everybody, or name fewer networks")
             }
         }
-        hbaLines.append(Self.refusal(of: Self.range))
+        hbaLines = [Self.refusal(of: Self.blankAlias)] + hbaLines + [Self.refusal(of: Self.range)]
     }
 
     /// FNV-1a. The last byte is never 0 or 255, so no alias is a broadcast address.
