@@ -1,5 +1,6 @@
 import Glibc
 import Lab
+import Synchronization
 import TestSupport
 import Testing
 
@@ -127,14 +128,20 @@ enum Arena {
     private static func judged(_ cluster: Cluster, _ body: (Cluster, Trial) throws -> Void) throws {
         let trial = try Trial(cluster)
         defer { trial.end() }
-        do {
-            try body(cluster, trial)
-        } catch {
-            Issue.record("logs: \(try cluster.keepLogs())")
-            throw error
+        let hasFailed = Mutex(false)
+        let outcome = Result {
+            // No issue matches, so each still fails the test.
+            try withKnownIssue(isIntermittent: true) {
+                try body(cluster, trial)
+                trial.end()
+                trial.expectOneWriter()
+            } matching: { _ in
+                hasFailed.withLock { $0 = true }
+                return false
+            }
         }
-        trial.end()
-        trial.expectOneWriter()
+        if hasFailed.withLock({ $0 }) { Issue.record("logs: \(try cluster.keepLogs())") }
+        try outcome.get()
     }
 }
 
