@@ -1,5 +1,5 @@
 import Glibc
 
 // This file holds only the call, because a closure made here would belong to the main actor and trap on other
-// threads. `exit` would run OpenSSL's exit handler, which frees locks that a probe's thread may still take.
+// threads. `exit` would run the exit handlers of libraries such as OpenSSL, which other threads still use.
 _exit(Program.run(Array(CommandLine.arguments.dropFirst())))

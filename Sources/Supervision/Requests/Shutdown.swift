@@ -52,8 +52,11 @@ extension Node {
     var isStopping: Bool { requests.stoppingSince != nil || isReleased }
 
     mutating func beginShutdown() -> CommandAnswer {
-        if !isStopping { record(.stopping, .notice, "\(me) was told to stop") }
+        let isRepeated = isStopping
         requests.shutdownAsked(at: now)
+        let waits = stopCandidate == nil && awaitsStopCandidate
+        let why = waits ? ", and waits because \(noCandidateReason())" : ""
+        if !isRepeated { record(.stopping, .notice, "\(me) was told to stop\(why)") }
         return CommandAnswer(verdict: .accepted)
     }
 
