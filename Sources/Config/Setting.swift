@@ -99,7 +99,9 @@ public struct Setting: Sendable {
     /// Numbers stay bare, everything else is quoted.
     static func quoted(_ value: String) -> String {
         let isNumber = value.first?.isNumber == true && value.allSatisfy { $0.isNumber || $0.isLetter }
-        return isNumber ? value : "'" + value.replacing("'", with: "''") + "'"
+        // By scalars: a quote before an accent is another character, and still a quote to the reader.
+        let doubled = value.unicodeScalars.replacing("'".unicodeScalars, with: "''".unicodeScalars)
+        return isNumber ? value : "'\(doubled)'"
     }
 
     public static func named(_ key: String) -> Setting? { all.first { $0.key == key } }

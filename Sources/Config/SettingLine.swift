@@ -77,7 +77,9 @@ public struct SettingLine: Sendable {
         return (value, false)
     }
 
-    public init(comment: String) { self.init(Array("# \(comment.replacing("\n", with: " "))".utf8)[...]) }
+    public init(comment: String) {
+        self.init("# \(comment)".utf8.map { $0 == UInt8(ascii: "\n") ? UInt8(ascii: " ") : $0 }[...])
+    }
 
     public var commentedOut: SettingLine { SettingLine(([UInt8(ascii: "#")] + bytes)[...]) }
 

@@ -142,8 +142,9 @@ extension Files {
         guard let parent = realpath(directory(of: path), nil) else { return false }
         defer { free(parent) }
         let name = path.split(separator: "/").last ?? ""
-        let target = "\(String(cString: parent))/\(name)".replacing("//", with: "/")
-            .replacing("\\", with: "\\134").replacing(" ", with: "\\040")
+        let above = String(cString: parent)
+        let target = "\(above == "/" ? "" : above)/\(name)"
+            .replacing(scalar: "\\", with: "\\134").replacing(scalar: " ", with: "\\040")
         let mounts = (try? readText("/proc/self/mountinfo", limit: 16 << 20)) ?? ""
         return mounts.split(separator: "\n").contains { line in
             let fields = line.split(separator: " ")

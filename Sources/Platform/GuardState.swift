@@ -197,7 +197,10 @@ enum GuardPacket: Hashable, Sendable {
 
     /// The explanation is the last thing in the packet and may hold anything.
     private static func splitExplanation(_ text: Substring) -> (body: Substring, why: String) {
-        guard let mark = text.firstRange(of: " why=") else { return (text, "") }
-        return (text[..<mark.lowerBound], String(text[mark.upperBound...]))
+        let (mark, bytes) = (" why=".utf8, text.utf8)
+        guard let start = bytes.indices.first(where: { bytes[$0...].starts(with: mark) }) else {
+            return (text, "")
+        }
+        return (text[..<start], String(decoding: bytes[start...].dropFirst(mark.count), as: UTF8.self))
     }
 }

@@ -49,7 +49,8 @@ public enum StandardOutput {
     }
 
     private static func write(_ text: String, to descriptor: Int32) {
-        let shown = visible(text.replacing("\r\n", with: "\n"), keeping: ["\n", "\t"]).unicodeScalars
+        let plain = String(text.map { $0 == "\r\n" ? "\n" : $0 })
+        let shown = visible(plain, keeping: ["\n", "\t"]).unicodeScalars
         let own = escape.unicodeScalars.first
         let bytes = Array(String(String.UnicodeScalarView(shown.map { $0 == own ? "\u{1B}" : $0 })).utf8)
         var done = 0

@@ -1,6 +1,14 @@
 extension StringProtocol {
+    /// Replaces each occurrence of one scalar. The standard library's `replacing` compares characters, so it
+    /// misses a quote before an accent, and a line feed after a carriage return.
+    public func replacing(scalar old: Unicode.Scalar, with new: String) -> String {
+        unicodeScalars.reduce(into: "") { text, scalar in
+            if scalar == old { text += new } else { text.unicodeScalars.append(scalar) }
+        }
+    }
+
     /// The text as one word of a shell, in single quotes.
-    public var shellQuoted: String { "'" + String(self).replacing("'", with: "'\\''") + "'" }
+    public var shellQuoted: String { "'" + replacing(scalar: "'", with: "'\\''") + "'" }
 
     /// The text as one word of a command that an operator is to type: quoted only if it must be.
     public var shellWord: String {

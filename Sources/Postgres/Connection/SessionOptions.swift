@@ -51,7 +51,7 @@ package enum SessionOptions {
 
     /// The option for a value that may hold spaces and backslashes.
     static func setting(_ name: String, to value: String) -> String {
-        text(["\(name)=" + value.replacing("\\", with: "\\\\").replacing(" ", with: "\\ ")])
+        text(["\(name)=" + value.escaped("\\ ")])
     }
 
     /// Of two options that set the same name, the later one wins.
