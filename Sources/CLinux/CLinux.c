@@ -25,6 +25,8 @@ void clinux_limit_heap(int mapped_from_bytes, int arenas) {
     mallopt(M_ARENA_MAX, arenas);
 }
 
+void clinux_trim_heap(void) { malloc_trim(0); }
+
 int clinux_pidfd_open(pid_t pid) { return (int)syscall(SYS_pidfd_open, pid, 0); }
 
 int clinux_pidfd_send_signal(int pidfd, int signal_number) {

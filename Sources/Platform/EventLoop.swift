@@ -124,9 +124,7 @@ public final class EventLoop: @unchecked Sendable {
     @discardableResult
     public func at(_ boottimeNanoseconds: Int64, _ handler: @escaping () -> Void) -> TimerID {
         assertOnLoop()
-        let number = timers.insert(boottimeNanoseconds, handler)
-        armTimer()
-        return TimerID(number: number)
+        return TimerID(number: timers.insert(boottimeNanoseconds, handler))
     }
 
     /// Forgets a timer; one that has fired or was cancelled before is no error.
@@ -173,6 +171,7 @@ public final class EventLoop: @unchecked Sendable {
         }
         var events = [epoll_event](repeating: epoll_event(), count: Self.batchLimit)
         while !isStopped {
+            armTimer()
             let count = epoll_wait(epoll, &events, Int32(events.count), -1)
             if count < 0, errno != EINTR { fatalError("event loop: epoll_wait failed with errno \(errno)") }
             for event in events.prefix(max(0, Int(count))) {
@@ -216,12 +215,12 @@ public final class EventLoop: @unchecked Sendable {
         // rest.
         let now = BootClock.now()
         for number in timers.takeDue(at: now) { timers.takeHandler(number)?() }
-        armTimer()
     }
 
-    /// Sets the one timerfd to the earliest timer.
+    /// Sets the one timerfd to the earliest timer. Each heartbeat puts timers off, and their former times
+    /// would wake the thread for nothing.
     private func armTimer() {
-        guard let earliest = timers.earliest, earliest < armedFor else { return }
+        guard let earliest = timers.earliest, earliest != armedFor else { return }
         armedFor = earliest
         // Zero would disarm it; the past fires at once.
         let time = max(1, earliest)

@@ -24,6 +24,9 @@ public enum ProcessUsage {
     /// (mallopt(3), M_MMAP_THRESHOLD): one WAL segment would triple the agent.
     public static func keepHeapSmall() { clinux_limit_heap(128 << 10, 2) }
 
+    /// Returns free pages between blocks that are in use, which `free` keeps for good (malloc_trim(3)).
+    public static func trimHeap() { clinux_trim_heap() }
+
     /// Allows this process as many descriptors as it may ask for.
     ///
     /// - Returns: how many it may have now; nil when that can't be told.

@@ -29,6 +29,8 @@ int clinux_accept(int listener, struct sockaddr *address, socklen_t *length);
 int clinux_pipe(int ends[2]);
 /// From this size on malloc maps each block by itself, and free unmaps it. Threads share so many arenas.
 void clinux_limit_heap(int mapped_from_bytes, int arenas);
+/// Returns the free pages of all arenas to the kernel.
+void clinux_trim_heap(void);
 int clinux_pidfd_open(pid_t pid);
 int clinux_pidfd_send_signal(int pidfd, int signal_number);
 /// Who is at the other end of a unix socket, as it was when the connection was made.

@@ -94,7 +94,7 @@ public struct PostgresInstance: Hashable, Sendable {
     /// What runs in a directory of its own beside the data directory. The agent removes that afterwards.
     package enum Scratch: String, CaseIterable { case verify, rehearsal, upgrade }
 
-    package func directory(of scratch: Scratch) -> String { "\(dataDirectory).\(scratch)" }
+    package func directory(of scratch: Scratch) -> String { "\(dataDirectory).\(scratch.rawValue)" }
 
     /// The paths beside the data directory that the agent writes or removes.
     package var pathsBesideData: [String] {

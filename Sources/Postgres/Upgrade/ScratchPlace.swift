@@ -11,7 +11,8 @@ struct ScratchPlace {
     private static let endTimeout = Duration.seconds(60)
 
     init(_ scratch: PostgresInstance.Scratch, beside member: PostgresInstance) {
-        (directory, sockets) = (member.directory(of: scratch), "\(member.runtimeDirectory)/\(scratch)")
+        directory = member.directory(of: scratch)
+        sockets = "\(member.runtimeDirectory)/\(scratch.rawValue)"
         logDirectory = member.logDirectory
     }
 

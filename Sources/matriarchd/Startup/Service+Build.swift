@@ -134,6 +134,7 @@ extension Service {
         Sampling(configuration, poller: poller) { [disks] sample in
             loop.post { to.agent?.take(sample) }
             disks.record()
+            ProcessUsage.trimHeap()
         }
     }
 
