@@ -70,6 +70,36 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func onlyCompleteSegmentsAreFetchedDuringTheRewind() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split()
+                let (a, b, size) = (split.a, split.b, UInt64(16 << 20))
+                let target = RewindTarget(instance: a.postgres)
+                try target.prepare(keepingWALBefore: split.divergence.fork.lsn, segmentBytes: size)
+                func fetched() throws -> [String] {
+                    try Files.list(target.keptWAL.path).filter { WALNames.timeline(ofSegment: $0) == 3 }
+                }
+                var complete: [String] = []
+                try WALPrefetch(instance: a.postgres, plan: split.plan, segmentBytes: size).during {
+                    for value in 1...2 {
+                        try b.sql("insert into t values (\(value))")
+                        complete.append(try #require(try b.sql("select pg_walfile_name(pg_switch_wal())")))
+                    }
+                    try b.sql("insert into t values (3)")
+                    _ = try waitFor("both are fetched") { try fetched().contains(complete[1]) ? true : nil }
+                }
+                #expect(try fetched().suffix(2) == complete[...])
+                for name in complete {
+                    let copy = try Files.readAll("\(target.keptWAL.path)/\(name)", limit: Int(size))
+                    let isSame =
+                        try copy == Files.readAll(b.postgres.data("pg_wal/" + name), limit: Int(size))
+                    #expect(isSame)
+                }
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func theSourceCompilesNothingForARewind() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -56,9 +56,13 @@ struct WALFetcher {
         return position
     }
 
+    func position(of source: Upstream) throws -> LSN {
+        try Self.position(of: source, by: try session(at: source))
+    }
+
     func awaitFlush(of source: Upstream, _ position: LSN) throws {
         let isFlushed = try Deadline.poll(for: Self.timeout, every: .milliseconds(50)) {
-            try Self.position(of: source, by: try session(at: source)) >= position
+            try self.position(of: source) >= position
         }
         if !isFlushed { throw PostgresError(.timedOut, "waiting for \(source.member) to flush \(position)") }
     }

@@ -45,7 +45,9 @@ struct Rewind {
         }
         try Files.replaceDurably(instance.tornMarker, [])
         do {
-            try target.lendData { _ = try runRewind(from: source) }
+            try WALPrefetch(instance: instance, plan: plan, segmentBytes: control.segmentBytes).during {
+                try target.lendData { _ = try runRewind(from: source) }
+            }
             try complete(fetcher(), since: begin)
             try becomeStandby()
             try target.remove()
@@ -179,19 +181,16 @@ struct Rewind {
         }
         try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn)
         let size = fetcher.segmentBytes
-        try target.returnKeptWAL(segmentBytes: size)
         let last = control.minimumRecovery.lsn.bytes / size
+        try target.returnKeptWAL(before: last, segmentBytes: size)
         for number in start.bytes / size...max(start.bytes / size, last) {
             try context.cancellation.check(doing)
             let timeline =
                 history?.timeline(of: number, segmentBytes: size, newest: plan.source.timeline) ?? 1
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
-            if number >= begin.bytes / size {
-                // A sibling may not have all of this segment yet.
-                try fetcher.fetch(name, from: [plan.source])
-            } else if !Files.exists("\(context.wal.path)/\(name)") {
-                try fetcher.fetch(name)
-            }
+            if Files.exists("\(context.wal.path)/\(name)") { continue }
+            // A sibling may not have all of a recent segment yet.
+            try fetcher.fetch(name, from: number >= begin.bytes / size ? [plan.source] : nil)
         }
         try markAsReceived(before: last, segmentBytes: size)
     }

@@ -13,8 +13,9 @@ package struct RewindTarget {
 
     package var path: String { instance.data(Self.name) }
     private var walRoom: String { instance.data("pg_wal/" + Self.name) }
-    /// This directory holds hard links to the segments from before the fork.
-    private var keptWAL: String { walRoom + "/kept" }
+    private var keptRoom: String { walRoom + "/kept" }
+    /// Hard links to the segments from before the fork, and what `WALPrefetch` has brought.
+    var keptWAL: WALDirectory { WALDirectory(keptRoom) }
 
     /// Prepares the directory for a dry run, which needs only the control file and the WAL. The data stays as
     /// it is.
@@ -32,8 +33,8 @@ package struct RewindTarget {
     /// pg_rewind removes the WAL, though replay starts in it. The WAL from before the fork is kept.
     func prepare(keepingWALBefore fork: LSN, segmentBytes: UInt64) throws {
         try makeEmpty()
-        try Files.makeDirectory(keptWAL)
-        try linkWAL(into: keptWAL) { name in
+        for directory in [keptRoom, keptWAL.path] { try Files.makeDirectory(directory) }
+        try linkWAL(into: keptWAL.path) { name in
             WALNames.segment(name, segmentBytes: segmentBytes).map { $0.number < fork.bytes / segmentBytes }
                 ?? false
         }
@@ -67,14 +68,18 @@ package struct RewindTarget {
         try PostgresFiles.move(from: path, to: instance.dataDirectory)
     }
 
-    /// Leaves in pg_wal the segments from before the fork, and no others. Newer versions of pg_rewind spare
-    /// the segment of the fork, which ends with diverged WAL.
-    func returnKeptWAL(segmentBytes: UInt64) throws {
+    /// Leaves in pg_wal the kept segments before the one with that number, and no others. Newer versions of
+    /// pg_rewind spare the segment of the fork, which ends with diverged WAL.
+    func returnKeptWAL(before last: UInt64, segmentBytes: UInt64) throws {
         for name in try Files.list(instance.data("pg_wal")) where WALNames.timeline(ofSegment: name) != nil {
             try Files.removeDurably(instance.data("pg_wal/" + name))
         }
-        for name in try Files.list(keptWAL) where Files.size(of: "\(keptWAL)/\(name)") == segmentBytes {
-            try Files.move("\(keptWAL)/\(name)", to: instance.data("pg_wal/" + name))
+        for name in try Files.list(keptWAL.path) {
+            let file = "\(keptWAL.path)/\(name)"
+            guard let segment = WALNames.segment(name, segmentBytes: segmentBytes), segment.number < last,
+                Files.size(of: file) == segmentBytes
+            else { continue }
+            try Files.move(file, to: instance.data("pg_wal/" + name))
         }
         try Files.syncDirectory(instance.data("pg_wal"))
     }

@@ -1,0 +1,48 @@
+internal import Consensus
+internal import Platform
+internal import Supervision
+
+/// Fetches the source's complete WAL segments while pg_rewind copies the data. A segment that it misses is
+/// fetched afterwards, where a failure counts.
+struct WALPrefetch: Sendable {
+    let instance: PostgresInstance
+    let plan: RewindPlan
+    let segmentBytes: UInt64
+
+    /// pg_rewind has not removed the diverged WAL yet, and must not run out of space.
+    private static let spareBytes: UInt64 = 1 << 30
+    private static let pollInterval = Duration.milliseconds(50)
+
+    /// Fetches on another thread until `body` ends.
+    func during(_ body: () throws -> Void) throws {
+        let stop = Cancellation()
+        let thread = try Thread.start(name: "wal-prefetch") {
+            do { try run(until: stop) } catch {
+                if !stop.isCancelled { Log.info("WAL is fetched after the rewind", [("error", "\(error)")]) }
+            }
+        }
+        defer {
+            stop.cancel()
+            thread.join()
+        }
+        try body()
+    }
+
+    private func run(until stop: Cancellation) throws {
+        let kept = RewindTarget(instance: instance).keptWAL
+        let fetcher = WALFetcher(
+            instance: instance, wal: kept, sources: [plan.source], systemIdentifier: plan.systemIdentifier,
+            segmentBytes: segmentBytes, cancellation: stop)
+        var number = plan.divergence.fork.lsn.bytes / segmentBytes
+        while !stop.isCancelled, try Files.freeBytes(at: kept.path) > Self.spareBytes {
+            guard number < (try fetcher.position(of: plan.source)).bytes / segmentBytes else {
+                Deadline.pause(Self.pollInterval)
+                continue
+            }
+            let start = LSN(number * segmentBytes)
+            try fetcher.fetch(
+                WALNames.segment(start, timeline: plan.source.timeline, segmentBytes: segmentBytes))
+            number += 1
+        }
+    }
+}
