@@ -9,6 +9,32 @@ import Testing
 
 /// Becoming primary and following one, on real Postgres (protocol: Promotion, Positions).
 @Suite(.serialized) struct PromotionTests {
+    @Test(.requiresPostgres) func segmentsAreSparseOnlyWhileASwitchoverIsExpected() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                try b.join(a)
+                var segments = SparseSegments(b.postgres)
+                func expect(_ value: String) throws {
+                    _ = try waitFor("it is \(value)") {
+                        try b.sql("show wal_init_zero") == value ? true : nil
+                    }
+                }
+                for (isExpected, value) in [(true, "off"), (false, "on"), (true, "off")] {
+                    segments.follow(b.report, expectsSwitchover: isExpected)
+                    try expect(value)
+                    #expect(b.report.streaming)
+                }
+                try b.perform(.freeze)
+                try expect("on")
+                segments.follow(b.report, expectsSwitchover: true)
+                #expect(
+                    try !Files.readText(Gate(instance: b.postgres).settingsFile).contains("wal_init_zero"))
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func twoPromotionsNeverShareATimelineAndSiblingsFollowWithoutARestart() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -24,6 +24,7 @@ public final class PostgresPoller: Sendable {
     private let isYielding = Atomic<Bool>(false)
     private let upkeep: PrimaryUpkeep
     private let isQuorum = Atomic<Bool>(false)
+    private let expectsSwitchover = Atomic<Bool>(false)
     private let stopped = Atomic<Bool>(false)
     private let last = Mutex<PostgresReport?>(nil)
 
@@ -77,6 +78,12 @@ public final class PostgresPoller: Sendable {
     /// Whether acknowledged writes must survive a failover, those of subscriptions too. From any thread.
     public func note(isQuorum: Bool) { self.isQuorum.store(isQuorum, ordering: .releasing) }
 
+    /// Whether the primary is about to stop for a switchover. From any thread.
+    public func note(expectsSwitchover isExpected: Bool) {
+        let was = expectsSwitchover.exchange(isExpected, ordering: .acquiringAndReleasing)
+        if isExpected, !was { lookOnce() }
+    }
+
     /// The report that was published last, if any was. From any thread.
     public var latest: PostgresReport? { last.withLock { $0 } }
 
@@ -84,12 +91,14 @@ public final class PostgresPoller: Sendable {
         let statusQuery = StatusQuery(instance)
         var startingSince: Int64?
         var pace = RetryPace(instance)
+        var segments = SparseSegments(instance)
         while !stopped.load(ordering: .acquiring) {
             let report = statusQuery.look()
             if let report {
                 last.withLock { $0 = report }
                 publish(report)
                 pace.follow(report)
+                segments.follow(report, expectsSwitchover: expectsSwitchover.load(ordering: .acquiring))
             }
             let isQuorum = isQuorum.load(ordering: .acquiring)
             if statusQuery.upkeep.isBorrowing || isQuorum && statusQuery.upkeep.hasWeakSubscriptions {

@@ -85,7 +85,7 @@ package struct Gate {
             # Written by matriarchd; changes are lost.
             primary_conninfo = '\(conninfo)'
             primary_slot_name = '\(slot)'
-            \(isSparse ? "wal_init_zero = off\n" : "")
+            \(isSparse ? "\(Self.fillKey) = off\n" : "")
             """
         let bytes = Self.sector(text)
         try Self.moves.withLock { (moves) throws(SystemError) in
@@ -102,11 +102,12 @@ package struct Gate {
         Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: max(0, sectorBytes - text.utf8.count))
     }
 
-    // MARK: the pace of Postgres' attempts
+    // MARK: the poller's settings
 
     /// Counts what operations do to the gate. Its lock keeps the poller from writing between them.
     private static let moves = Mutex(0)
     private static let retryKey = "wal_retrieve_retry_interval"
+    private static let fillKey = "wal_init_zero"
 
     /// Nil while an operation writes the file.
     static var moveCount: Int? { moves.withLockIfAvailable { $0 } }
@@ -117,8 +118,17 @@ package struct Gate {
     /// - Parameter seconds: nil for the managed value.
     /// - Returns: whether Postgres must reload its settings; nil when the gate was moved.
     func retry(every seconds: Int?, since count: Int) throws -> Bool? {
+        try set(Self.retryKey, to: seconds.map { "'\($0)s'" }, since: count)
+    }
+
+    /// Likewise sets whether new segments are not filled with zeros first.
+    func leaveSparse(_ isSparse: Bool, since count: Int) throws -> Bool? {
+        try set(Self.fillKey, to: isSparse ? "off" : nil, since: count)
+    }
+
+    private func set(_ key: String, to value: String?, since count: Int) throws -> Bool? {
         try Self.moves.withLockIfAvailable { moves -> Bool? in
-            moves == count ? try setRetry(seconds) : nil
+            moves == count ? try set(key, to: value) : nil
         } ?? nil
     }
 
@@ -126,17 +136,15 @@ package struct Gate {
     func retryQuickly() throws -> Bool {
         try Self.moves.withLock { moves in
             moves += 1
-            return try setRetry(nil)
+            return try set(Self.retryKey, to: nil)
         }
     }
 
-    private func setRetry(_ seconds: Int?) throws -> Bool {
+    private func set(_ key: String, to value: String?) throws -> Bool {
         guard Files.exists(settingsFile) else { return false }
         let lines = try Files.readText(settingsFile).split(separator: "\n").filter { !$0.hasPrefix(" ") }.map(
             String.init)
-        let wanted =
-            lines.filter { !$0.hasPrefix(Self.retryKey) }
-            + (seconds.map { ["\(Self.retryKey) = '\($0)s'"] } ?? [])
+        let wanted = lines.filter { !$0.hasPrefix(key) } + (value.map { ["\(key) = \($0)"] } ?? [])
         if wanted == lines { return false }
         try Files.overwrite(settingsFile, Self.sector(wanted.map { $0 + "\n" }.joined()))
         return true

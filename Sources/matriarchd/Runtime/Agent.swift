@@ -134,6 +134,7 @@ final class Agent {
         writeProbe.thread.want(node.wantsWriteProbe)
         poller.lookClosely(node.wantsCloseLook)
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
+        poller.note(expectsSwitchover: node.document?.switchover != nil)
         health.want(node.wantsHealthProbes)
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
         proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))

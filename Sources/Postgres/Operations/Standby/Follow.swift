@@ -12,8 +12,6 @@ struct Follow {
     private static let formerPasswordTimeout = Duration.seconds(2)
     /// How long to wait for the first segment of a new timeline. A later one is zero-filled like any other.
     private static let segmentTimeout = Duration.milliseconds(500)
-    /// A disk that runs full inside a sparse segment ends Postgres, and not just its walreceiver.
-    private static let ampleBytes: UInt64 = 256 << 20
     /// The time for Postgres to read the longest partial record, a gigabyte, several times.
     private static let pieceTimeout = Duration.seconds(15)
 
@@ -26,8 +24,7 @@ struct Follow {
         let before = try? Files.readText(context.gate.serviceFile)
         // Clients of a new primary wait while its standbys make the first segment of its timeline.
         let isSparse =
-            try !context.wal.hasSegment(of: upstream.timeline)
-            && Files.space(at: context.wal.path).free >= Self.ampleBytes
+            try !context.wal.hasSegment(of: upstream.timeline) && SparseSegments.fit(in: context.wal)
         try context.gate.open(to: upstream, isSparse: isSparse)
         let after = try Files.readText(context.gate.serviceFile)
         if let before, Gate.identity(of: before) != Gate.identity(of: after) {
