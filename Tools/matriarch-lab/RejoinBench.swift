@@ -7,7 +7,8 @@ struct RejoinBench {
     var loads: [BenchmarkLoad]
 
     private static let timeout: Duration = .seconds(300)
-    /// The load runs for so long before the loss, and for so long on the new primary before the return.
+    /// The load runs for so long between a checkpoint and the loss, which decides how much is replayed and
+    /// copied, and for so long on the new primary before the return.
     private static let (prelude, absence) = (Duration.seconds(8), Duration.seconds(3))
     /// The old primary writes alone for so long, so that it must be rewound.
     private static let alone: Duration = .milliseconds(200)
@@ -50,8 +51,9 @@ struct RejoinBench {
     private func measure(_ cluster: Cluster, segments: Int = 0) throws -> Duration {
         try cluster.until(cluster.bearsALoss, within: Self.timeout)
         for node in cluster.nodes { try WALFiles(in: node.dataDirectory).grow(to: segments) }
-        pause(Self.prelude)
         let old = try cluster.primary()
+        try Session(old.database, within: .seconds(5)).run("checkpoint", within: Self.timeout)
+        pause(Self.prelude)
         try old.cut(.replication)
         // pgbench's clients wait for their commits by now.
         try Session(old.database, within: .seconds(5)).run(Self.divergence)
@@ -78,6 +80,7 @@ struct RejoinBench {
         let endpoints = [pair.first.endpoint, pair.second.endpoint]
         var (old, new) = (pair.first, pair.second)
         func run() throws -> Duration {
+            try Session(old.endpoint, within: .seconds(5)).run("checkpoint", within: Self.timeout)
             pause(Self.prelude)
             try new.promote()
             try Session(old.endpoint, within: .seconds(5)).run(Self.divergence)
