@@ -1,4 +1,4 @@
-/// pg_auto_failover with its default settings. The last machine is the monitor's.
+/// pg_auto_failover with timeouts as short as Matriarch's lease. The last machine is the monitor's.
 public final class AutoFailoverCluster: Rival {
     public let machines: BareMachines
     public let agent = "pg_autoctl"
@@ -7,17 +7,31 @@ public final class AutoFailoverCluster: Rival {
     private var monitor: BareMachine { machines.all[machines.all.count - 1] }
     private var monitorSession: Session?
 
+    /// A primary that is cut off stops after this many seconds, which the monitor's `primary_demote_timeout`
+    /// must exceed.
+    private static let partitionTimeout = "4"
+    private static let monitorSettings = [
+        "pgautofailover.health_check_period": "1s", "pgautofailover.health_check_timeout": "1s",
+        "pgautofailover.health_check_retry_delay": "500ms", "pgautofailover.primary_demote_timeout": "5s",
+        "pgautofailover.node_considered_unhealthy_timeout": "4s", "pgautofailover.startup_grace_period": "1s",
+    ]
+    private static let memberSettings = ["wal_retrieve_retry_interval": "100ms"]
+
     /// Makes the first machine the primary and lets the others join.
     public init(on machines: BareMachines) throws {
         self.machines = machines
         try create(["monitor"], on: monitor)
-        try until("the monitor runs", within: .seconds(60)) { (try? admitUs(at: monitor)) != nil }
+        try until("the monitor runs", within: .seconds(60)) {
+            (try? configure(monitor, Self.monitorSettings)) != nil
+        }
         let url = "postgres://autoctl_node@\(monitor.address):5432/pg_auto_failover"
         for (index, machine) in members.enumerated() {
             try create(["postgres", "--monitor", url, "--name", machine.name], on: machine)
-            // The standbys copy the primary's rules.
+            // The standbys copy the primary's rules and settings.
             if index > 0 { continue }
-            try until("\(machine.name) runs", within: .seconds(60)) { (try? admitUs(at: machine)) != nil }
+            try until("\(machine.name) runs", within: .seconds(60)) {
+                (try? configure(machine, Self.memberSettings)) != nil
+            }
         }
     }
 
@@ -31,12 +45,19 @@ public final class AutoFailoverCluster: Rival {
             ["/usr/bin/pg_autoctl", "create"] + words
                 + ["--pgctl", machine.postgresBin + "/pg_ctl", "--pgport", "5432"]
                 + ["--hostname", machine.address, "--auth", "trust", "--no-ssl"])
+        if machine !== monitor {
+            try machine.run(
+                "/usr/bin/pg_autoctl", "config", "set", "timeout.network_partition_timeout",
+                Self.partitionTimeout)
+        }
         try machine.serve("/usr/bin/pg_autoctl", "run")
     }
 
-    private func admitUs(at machine: BareMachine) throws {
+    /// Admits the laboratory's clients, and changes these settings of Postgres.
+    private func configure(_ machine: BareMachine, _ settings: [String: String]) throws {
         let psql = [machine.postgresBin + "/psql", "-d", "postgres", "-c"]
         try machine.run(psql + ["alter role postgres password '\(LabSecrets.operatorPassword)'"])
+        for (name, value) in settings { try machine.run(psql + ["alter system set \(name) = '\(value)'"]) }
         try machine.run("sh", "-c", "echo 'host all postgres all scram-sha-256' >> data/pg_hba.conf")
         try machine.run(psql + ["select pg_reload_conf()"])
     }

@@ -4,6 +4,8 @@ public final class PatroniCluster: Rival {
         public var ttl = 30
         public var loopWait = 10
         public var retryTimeout = 10
+        /// A crashed primary is not restarted, and standbys reconnect as often as Matriarch's.
+        public var isEager = false
         /// `synchronous_mode`: false, true or quorum.
         public var synchronousMode = "false"
         public var isStrict = false
@@ -17,6 +19,14 @@ public final class PatroniCluster: Rival {
         public static var synchronous: Settings {
             var settings = Settings()
             (settings.loopWait, settings.synchronousMode) = (1, "true")
+            return settings
+        }
+
+        /// Quorum commit, the shortest timers that Patroni allows, and a failover right after a crash.
+        public static var tuned: Settings {
+            var settings = Settings()
+            (settings.ttl, settings.loopWait, settings.retryTimeout) = (20, 1, 3)
+            (settings.synchronousMode, settings.isStrict, settings.isEager) = ("quorum", true, true)
             return settings
         }
     }
@@ -57,6 +67,8 @@ public final class PatroniCluster: Rival {
                 "ETCD": machines.all.map { "\($0.address):2379" }.joined(separator: ","),
                 "TTL": "\(settings.ttl)", "LOOP": "\(settings.loopWait)",
                 "RETRY": "\(settings.retryTimeout)",
+                "START": settings.isEager ? "primary_start_timeout: 0" : "",
+                "PARAMETERS": settings.isEager ? "parameters: {wal_retrieve_retry_interval: 100ms}" : "",
                 "SYNCHRONOUS": settings.synchronousMode, "STRICT": "\(settings.isStrict)",
                 "PASSWORD": LabSecrets.operatorPassword,
                 "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,

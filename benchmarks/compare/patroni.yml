@@ -16,6 +16,7 @@ bootstrap:
     ttl: @TTL@
     loop_wait: @LOOP@
     retry_timeout: @RETRY@
+    @START@
     maximum_lag_on_failover: 1048576
     check_timeline: true
     synchronous_mode: @SYNCHRONOUS@
@@ -25,6 +26,7 @@ bootstrap:
       remove_data_directory_on_rewind_failure: true
       remove_data_directory_on_diverged_timelines: true
       use_slots: true
+      @PARAMETERS@
   initdb:
   - encoding: UTF8
   - data-checksums

@@ -18,11 +18,8 @@ struct Product {
                 key: "matriarch", name: "Matriarch",
                 versionCommand: { [try Programs.find()["matriarchd"], "--version"] },
                 start: { try ClusterContestant() }),
-            Product(key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni) {
-                var settings = PatroniCluster.Settings()
-                (settings.ttl, settings.loopWait, settings.retryTimeout) = (20, 1, 3)
-                (settings.synchronousMode, settings.isStrict) = ("quorum", true)
-                return try startPatroni(settings)
+            Product(key: "patroni-tuned", name: "Patroni, tuned", versionCommand: patroni) {
+                try startPatroni(.tuned)
             },
             Product(key: "patroni", name: "Patroni, default", versionCommand: patroni) {
                 try startPatroni(PatroniCluster.Settings())
