@@ -8,7 +8,7 @@ struct Compare {
     private var products = Product.all
     private var faults = Fault.allCases
     private var loads = BenchmarkLoad.allCases
-    private var runs = 5
+    private var runs = 3
 
     init(_ words: [String]) throws {
         var rest = words[...]
