@@ -51,6 +51,20 @@ struct DurabilityTests {
         #expect(cluster.document?.durability.mode == .quorum)
     }
 
+    @Test func aLostPrimaryCountsAgainDuringItsBootWait() throws {
+        let cluster = cluster(3, .quorum)
+        let old = try #require(cluster.primary)
+        cluster.crash(old)
+        let isReplaced = cluster.run(within: .seconds(60)) { $0.primary != nil && !copies($0).contains(old) }
+        try #require(isReplaced != nil, "\(cluster.traceTail)")
+        cluster.run(for: .seconds(5))
+        cluster.boot(old)
+        try #require(cluster.run(within: .seconds(60)) { copies($0).contains(old) } != nil)
+        #expect(cluster.machine(old).agent.node?.raft.isBootWaiting == true)
+        expectWhole(cluster, within: .seconds(30))
+        #expect(cluster.lostWrites == 0)
+    }
+
     /// Found by the nemesis, which believed the status and ended a primary that still counted alone.
     @Test func statusNamesNoStandbyBeforeItsRuleIsProven() throws {
         let cluster = Cluster(3) { $0.synchronousMode = .quorum }

@@ -107,8 +107,10 @@ extension Node {
         return document.wantedRegion
     }
 
+    /// The boot wait holds back a member's votes, and has no bearing on what it acknowledges.
     private func isReady(_ member: MemberID, _ document: ClusterDocument) -> Bool {
-        mayCount(member, document) && isCaughtUp(member)
+        let isFit = report(of: member)?.report.unfit?.hasPrefix(TemporaryUnfitness.bootWait.rawValue) ?? true
+        return isFit && mayCount(member, document) && keepsUp(member)
     }
 
     private func isCaughtUp(_ member: MemberID) -> Bool {
