@@ -22,11 +22,11 @@ public final class PatroniCluster: Rival {
             return settings
         }
 
-        /// Quorum commit, the shortest timers that Patroni allows, and a failover right after a crash.
-        public static var tuned: Settings {
+        /// The shortest timers that Patroni allows, and a failover right after a crash.
+        public static var quick: Settings {
             var settings = Settings()
             (settings.ttl, settings.loopWait, settings.retryTimeout) = (20, 1, 3)
-            (settings.synchronousMode, settings.isStrict, settings.isEager) = ("quorum", true, true)
+            settings.isEager = true
             return settings
         }
     }

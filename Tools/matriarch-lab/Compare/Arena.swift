@@ -29,14 +29,15 @@ final class Arena {
         pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.endpoints)
     }
 
-    func suffer(_ fault: Compare.Fault) throws -> Results.Run {
+    /// - Parameter delay: varies where the fault meets a product's loop, which also ended the run before.
+    func suffer(_ fault: Compare.Fault, later delay: Duration) throws -> Results.Run {
         let old = try demandFullStrength()
         let writer = Writer(
             through: cluster.entrances, staysAtStandbys: cluster.entrances == cluster.endpoints)
         try writer.start()
         defer { writer.stop() }
         try until("the writer writes", within: Arena.timeout) { writer.count > 0 }
-        pause(Arena.prelude)
+        pause(Arena.prelude + delay)
         let start = try inflict(fault, old)
         let struck = Moment.current
         let isReplaced = fault == .machine || fault == .isolated

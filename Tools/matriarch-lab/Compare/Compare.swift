@@ -45,7 +45,9 @@ struct Compare {
             var arena: Arena?
             for load in loads {
                 for fault in faults {
-                    let series = try (0..<runs).map { _ in try measure(product, fault, load, in: &arena) }
+                    let series = try (0..<runs).map { index in
+                        try measure(product, fault, load, later: .seconds(index) / runs, in: &arena)
+                    }
                     var results = try Results.read()
                     results.replace(with: series)
                     try results.write()
@@ -58,14 +60,14 @@ struct Compare {
     }
 
     /// A cluster that does not return to full strength by itself is made anew for the next run.
-    private func measure(_ product: Product, _ fault: Fault, _ load: BenchmarkLoad, in arena: inout Arena?)
-        throws
-        -> Results.Run
-    {
+    private func measure(
+        _ product: Product, _ fault: Fault, _ load: BenchmarkLoad, later delay: Duration,
+        in arena: inout Arena?
+    ) throws -> Results.Run {
         if arena?.load != load, load == .idle { arena = nil }
         let present = try arena ?? Arena(product)
         try present.put(under: load)
-        let run = try present.suffer(fault)
+        let run = try present.suffer(fault, later: delay)
         arena = run.fullStrength == nil ? nil : present
         printLine(
             "\(product.name), \(fault.title), \(load.title): no writes for \(run.away?.forPeople ?? "ever"), "

@@ -18,11 +18,13 @@ struct Product {
                 key: "matriarch", name: "Matriarch",
                 versionCommand: { [try Programs.find()["matriarchd"], "--version"] },
                 start: { try ClusterContestant() }),
-            Product(key: "patroni-tuned", name: "Patroni, tuned", versionCommand: patroni) {
-                try startPatroni(.tuned)
+            Product(key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni) {
+                var settings = PatroniCluster.Settings.quick
+                (settings.synchronousMode, settings.isStrict) = ("quorum", true)
+                return try startPatroni(settings)
             },
-            Product(key: "patroni", name: "Patroni, default", versionCommand: patroni) {
-                try startPatroni(PatroniCluster.Settings())
+            Product(key: "patroni-fastest", name: "Patroni, fastest", versionCommand: patroni) {
+                try startPatroni(.quick)
             },
             Product(
                 key: "pg_auto_failover", name: "pg_auto_failover",
