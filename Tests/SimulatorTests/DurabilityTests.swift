@@ -1,8 +1,8 @@
 import Consensus
-import Supervision
 import Testing
 
 @testable import Simulator
+@testable import Supervision
 
 /// No acknowledged write is lost, and nothing waits that need not (protocol: Durability). The judges look for
 /// lost writes in every run; these stories say who may take over and who may not.
