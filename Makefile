@@ -90,10 +90,11 @@ bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idl
 	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 
-compare: build       ## the same faults for Matriarch and its peers, as root; hours, or a part: ONLY=patroni FAULT=boot LOAD=idle
+compare: build       ## the same faults for Matriarch and its peers, as root; an hour, or a part: ONLY=repmgr FAULT=boot LOAD=idle
 	@scripts/dependencies compare
 	@scripts/patroni
-	$(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
+	@# tini reaps orphans at once, as systemd does. Patroni takes a dead postmaster for alive until then.
+	tini -s -- $(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
 
 docs: deps           ## write the texts that are made from the tables of commands, settings and metrics
 	REWRITE=1 swift test --filter 'GeneratedTextTests|MetricsTests'
