@@ -51,14 +51,17 @@ struct DurabilityTests {
         #expect(cluster.document?.durability.mode == .quorum)
     }
 
-    @Test func aLostPrimaryCountsAgainDuringItsBootWait() throws {
-        let cluster = cluster(3, .quorum)
+    @Test func aRewoundPrimaryCountsAgainDuringItsBootWait() throws {
+        let cluster = cluster(3, .quorum) { $0.lease = .seconds(10) }
         let old = try #require(cluster.primary)
+        cluster.isolate(old)
+        cluster.run(for: .seconds(2))
         cluster.crash(old)
-        let isReplaced = cluster.run(within: .seconds(60)) { $0.primary != nil && !copies($0).contains(old) }
-        try #require(isReplaced != nil, "\(cluster.traceTail)")
+        cluster.heal()
+        try #require(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil)
         cluster.run(for: .seconds(5))
         cluster.boot(old)
+        try #require(cluster.run(within: .seconds(20)) { !copies($0).contains(old) } != nil)
         try #require(cluster.run(within: .seconds(60)) { copies($0).contains(old) } != nil)
         #expect(cluster.machine(old).agent.node?.raft.isBootWaiting == true)
         expectWhole(cluster, within: .seconds(30))
