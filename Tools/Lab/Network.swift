@@ -101,7 +101,8 @@ public final class Network: Sendable {
 
     /// Drops packets silently, as a dead cable does; replaces an earlier cut of this node.
     public func cut(_ port: Port, _ what: Cut) throws {
-        try heal(port)
+        // A loss of power covers every earlier cut, and healing would let its retransmissions through.
+        if what != .powerless { try heal(port) }
         if what != .incoming {
             // What comes into the switch from the node is what the node sends.
             try drop(in: switchName, device: port.switchPort, what)
