@@ -59,11 +59,14 @@ final class GuardedPostgres {
             socketPath: program.socketPath, session: session, timeoutNanoseconds: 20 * Self.seconds)
     }
 
+    /// A process that is ended while it creates a segment in /dev/shm leaves one that no list names.
+    private static let memoryInDataDirectory = "dynamic_shared_memory_type=mmap"
+
     /// Postgres on a socket in our directory, without network, and quick at the cost of a power cut.
     func start(standby: Bool) -> GuardRequest {
         let settings = [
             "listen_addresses=", "unix_socket_directories=\(directory.path)", "port=5439", "fsync=off",
-            "log_checkpoints=off", "restart_after_crash=off",
+            "log_checkpoints=off", "restart_after_crash=off", Self.memoryInDataDirectory,
         ]
         return .start(
             standby: standby, arguments: settings.flatMap { ["-c", $0] }, environment: ["MARK": "guarded"])
@@ -121,7 +124,7 @@ final class GuardedPostgres {
             program.postgres,
             [
                 "-D", program.dataDirectory, "-c", "listen_addresses=", "-c",
-                "unix_socket_directories=\(directory.path)",
+                "unix_socket_directories=\(directory.path)", "-c", Self.memoryInDataDirectory,
             ])
     }
 
