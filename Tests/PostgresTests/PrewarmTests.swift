@@ -1,3 +1,4 @@
+import Glibc
 import Platform
 import Supervision
 import TestSupport
@@ -34,6 +35,20 @@ struct PrewarmTests {
 
                 try b.perform(.stop(bound: .seconds(30)))
                 try a.perform(.checkpoint(successor: b.member.synchronousName, warming: target))
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func aTargetThatHangsIsGivenUp() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                try b.join(a)
+                let postmaster = try #require(Postmaster.find(b.postgres))
+                try postmaster.signal(SIGSTOP)
+                #expect(Prewarm(a.upstream(b, timeline: 1, valid: false), in: a.context).finish() == 0)
+                try postmaster.signal(SIGCONT)
             }
         }
     }

@@ -100,6 +100,30 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func aRewindFetchesWALWhileItCopies() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split()
+                let (a, b) = (split.a, split.b)
+                try b.sql("insert into t values (1)")
+                let name = try #require(try b.sql("select pg_walfile_name(pg_switch_wal())"))
+                try b.sql("insert into t values (2)")
+                let fetched = "\(RewindTarget(instance: a.postgres).keptWAL.path)/\(name)"
+                let arrived = Mutex(false)
+                // The rewind does not go on while it tells its progress.
+                let context = a.context(Cancellation()) { message in
+                    guard case .copied = message else { return }
+                    let isThere = Deadline.poll(for: .seconds(30), every: .milliseconds(20)) {
+                        Files.exists(fetched)
+                    }
+                    arrived.withLock { $0 = $0 || isThere }
+                }
+                #expect(context.outcome(of: .rewind(split.plan)).result == .done)
+                #expect(arrived.withLock { $0 })
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func theSourceCompilesNothingForARewind() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

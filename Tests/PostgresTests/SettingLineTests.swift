@@ -30,4 +30,8 @@ import Testing
         let lines = try SettingLine.flattened(SettingLine.all(in: path), of: path)
         #expect(lines.values["a.b"].map { $0 + "\n" } == told && lines.allSatisfy { $0.flaw == nil })
     }
+
+    @Test(arguments: ["\n", "\r\n"]) func aCommentStaysOnItsLine(_ end: String) {
+        #expect(!SettingLine(comment: "why\(end)fsync = off").bytes.contains(UInt8(ascii: "\n")))
+    }
 }

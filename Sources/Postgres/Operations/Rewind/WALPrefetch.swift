@@ -16,16 +16,21 @@ struct WALPrefetch: Sendable {
     /// Fetches on another thread until `body` ends.
     func during(_ body: () throws -> Void) throws {
         let stop = Cancellation()
-        let thread = try Thread.start(name: "wal-prefetch") {
-            do { try run(until: stop) } catch {
-                if !stop.isCancelled { Log.info("WAL is fetched after the rewind", [("error", "\(error)")]) }
+        var thread: Thread?
+        do {
+            thread = try Thread.start(name: "wal-prefetch") {
+                do { try run(until: stop) } catch { if !stop.isCancelled { Self.log(error) } }
             }
-        }
+        } catch { Self.log(error) }
         defer {
             stop.cancel()
-            thread.join()
+            thread?.join()
         }
         try body()
+    }
+
+    private static func log(_ error: any Error) {
+        Log.info("WAL is fetched after the rewind", [("error", "\(error)")])
     }
 
     private func run(until stop: Cancellation) throws {
