@@ -147,6 +147,9 @@ extension RealPostgres {
             let log = try cluster.primary().log()
             let drain = log.matches(of: #/event=open .*drained_ms=(\d+)/#).last.flatMap { Int($0.1) }
             #expect(drain ?? 0 >= 1000, "the phase lasts for drain_timeout")
+            let streamEnd = try #require(log.ranges(of: "replication terminated by primary server").last)
+            let setting = log[..<streamEnd.lowerBound].matches(of: #/"wal_init_zero" changed to "(\w+)"/#)
+            #expect(setting.last?.1 == "off", "the target made its segments sparse during the drain")
             #expect(told.status == 0, "\(told.error)")
             for word in ["drained", "stopped", "detected", "elected", "frozen", "promoted", "open"] {
                 #expect(told.output.contains(word), "no '\(word)' in:\n\(told.output)")
