@@ -196,7 +196,7 @@ enum GuardPacket: Hashable, Sendable {
     }
 
     /// The explanation is the last thing in the packet and may hold anything. `firstRange(of:)` would
-    /// page the regular expression library into the guard and the proxy.
+    /// page the regular expression library into the proxy.
     private static func splitExplanation(_ text: Substring) -> (body: Substring, why: String) {
         let (mark, bytes) = (" why=".utf8, text.utf8)
         guard let start = bytes.indices.first(where: { bytes[$0...].starts(with: mark) }) else {
