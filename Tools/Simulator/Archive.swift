@@ -16,6 +16,8 @@ struct Archive {
     var givenUp: Set<Segment> = []
     /// It accepts nothing until then.
     var failsUntil = WorldTime.zero
+    /// The segment at which the last round of an agent began.
+    var lastRound: UInt64?
 
     init(_ options: Options) { segmentBytes = options.writeBytes * 8 }
 
@@ -96,6 +98,7 @@ extension OrderLane {
         else { return nil }
         let own = world.archive.number(of: world.wal.branches[log.branch].start)
         var next = plan.from.map(world.archive.number) ?? files.hold ?? files.oldest
+        world.archive.lastRound = next
         if plan.from == nil { excuseUnknown(before: min(own, files.copiedFrom), of: log) }
         let limit = min(own, next + Self.segmentsPerRound)
         var missing: String?

@@ -104,7 +104,10 @@ public struct Simulation: Hashable, Sendable {
     private func awaitArchive(_ world: World) {
         guard let log = world.machines.first(where: \.postgres.canAcknowledge)?.postgres.directory?.log
         else { return }
-        let backlog = world.firstHole(in: log, before: log.end).map { world.archive.number(of: log.end) - $0 }
+        // The rounds also go through the segments before the hole that are there already.
+        let backlog = world.firstHole(in: log, before: log.end).map {
+            world.archive.number(of: log.end) - min($0, world.archive.lastRound ?? $0)
+        }
         for _ in 0..<max(Simulation.archiveLimitSeconds, (backlog ?? 0) / Simulation.segmentsPerSecond)
         where world.firstHole(in: log, before: log.end) != nil {
             world.run(until: world.now + .seconds(1))
