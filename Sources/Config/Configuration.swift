@@ -41,6 +41,7 @@ public struct Configuration: Hashable, Sendable {
     public var postgresBinDirectory = ""
     /// Nil while `postgres_bin_directory` is not set.
     public var namedBinDirectory: String? { isSet("postgres_bin_directory") ? postgresBinDirectory : nil }
+    public var allowNewerPostgres = Switch.off
 
     // Addresses and ports
     public var listenAddress = "*"

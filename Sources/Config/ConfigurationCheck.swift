@@ -99,7 +99,8 @@ struct ConfigurationCheck {
         }
         if configuration.postgresBinDirectory.isEmpty, configuration.nodeKind == .data {
             let problem =
-                "there is no PostgreSQL in /usr/lib/postgresql; install postgresql-15, or set the directory"
+                "there is no PostgreSQL in /usr/lib/postgresql or /usr/pgsql-VERSION; install its server, "
+                + "or set the directory"
             found.append(contradiction(["postgres_bin_directory"], problem))
         }
         return found

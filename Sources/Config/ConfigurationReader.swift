@@ -227,7 +227,7 @@ struct ConfigurationReader {
         for place in sources.adopted.map({ [$0] }) ?? own {
             guard case .success(let bytes) = sources.files.bytes(place + "/PG_VERSION") else { continue }
             let version = String(decoding: bytes, as: UTF8.self).filter { !$0.isWhitespace }
-            return servers.first { $0.hasSuffix("/\(version)/bin") }
+            return servers.first { Machine.version(in: $0) == version }
         }
         return nil
     }

@@ -3,7 +3,7 @@ public struct Machine: Sendable {
     public var hostName: String
     /// Addresses of the interfaces in their order, loopback left out.
     public var addresses: [String]
-    /// Every `/usr/lib/postgresql/VERSION/bin` that is there.
+    /// Every `/usr/lib/postgresql/VERSION/bin` and `/usr/pgsql-VERSION/bin` that is there.
     public var postgresBinDirectories: [String]
     public var environment: [String: String]
 
@@ -18,13 +18,12 @@ public struct Machine: Sendable {
 
     /// By major version, not by letters: 15 is newer than 9.
     var newestPostgresBinDirectory: String? {
-        postgresBinDirectories.max { Machine.version(in: $0) < Machine.version(in: $1) }
+        postgresBinDirectories.max { Int(Machine.version(in: $0)) ?? 0 < Int(Machine.version(in: $1)) ?? 0 }
     }
 
-    private static func version(in path: String) -> Int {
-        let parts = path.split(separator: "/")
-        guard parts.count >= 2, let version = Int(parts[parts.count - 2]) else { return 0 }
-        return version
+    /// The version as `PG_VERSION` has it.
+    static func version(in binDirectory: String) -> Substring {
+        binDirectory.split(separator: "/").dropLast().last?.split(separator: "-").last ?? ""
     }
 }
 

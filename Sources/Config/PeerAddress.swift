@@ -71,7 +71,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Whether `text` can be a host name or is an address in digits.
-    static func isHost(_ text: String) -> Bool {
+    public static func isHost(_ text: String) -> Bool {
         if isNumeric(text) { return true }
         let onlyDigits = text.allSatisfy { $0.isNumber || $0 == "." }
         return !text.isEmpty && text.utf8.count <= 253 && !onlyDigits && !text.hasPrefix("-")

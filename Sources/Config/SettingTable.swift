@@ -184,9 +184,15 @@ extension Setting {
             help: "Sockets, and lease state that is valid until the next boot. On a tmpfs, as /run is."),
         Setting(
             "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .restart,
-            default: "in /usr/lib/postgresql, by the data's version, else the newest",
+            default: "in /usr/lib/postgresql or /usr/pgsql-*, by the data's version, else the newest",
             example: "/usr/lib/postgresql/15/bin",
             help: "Where postgres, initdb, pg_basebackup, pg_rewind and pg_controldata are."),
+        Setting(
+            "allow_newer_postgres", \.allowNewerPostgres, .choice, in: .node, change: .restart,
+            help: """
+                Lets this node run, or upgrade to, a major version of PostgreSQL that is newer than those \
+                that Matriarch was tested with. Failover may not work with it: use this for trials.
+                """),
     ]
 
     private static let ports = [

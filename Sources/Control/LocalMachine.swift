@@ -4,18 +4,17 @@ import Platform
 
 /// What the settings' defaults depend on, read from this machine, the same for agent and command line.
 public enum LocalMachine {
-    private static let postgresRoot = "/usr/lib/postgresql"
-
     public static var facts: Machine {
         Machine(
             hostName: HostName.current, addresses: [Sockets.firstOutsideAddress()?.host].compactMap(\.self),
-            postgresBinDirectories: servers(in: postgresRoot), environment: ChildProcess.ownEnvironment)
+            postgresBinDirectories: servers(in: "/usr"), environment: ChildProcess.ownEnvironment)
     }
 
-    /// The client's programs lie in the same places, and may be there alone.
-    static func servers(in root: String) -> [String] {
-        let versions = (try? Files.list(root)) ?? []
-        return versions.map { "\(root)/\($0)/bin" }.filter { Files.exists($0 + "/postgres") }
+    /// Where Debian and the RPMs of postgresql.org install. The client's programs may be there alone.
+    static func servers(in usr: String) -> [String] {
+        let debian = ((try? Files.list(usr + "/lib/postgresql")) ?? []).map { "lib/postgresql/" + $0 }
+        let rpm = ((try? Files.list(usr)) ?? []).filter { $0.hasPrefix("pgsql-") }
+        return (debian + rpm).map { "\(usr)/\($0)/bin" }.filter { Files.exists($0 + "/postgres") }
     }
 
     /// `matriarchd`: the one beside this program, or else the package's.

@@ -1,3 +1,4 @@
+import Config
 import Control
 import Platform
 import Supervision
@@ -50,6 +51,14 @@ struct ConnectionURL {
     var password: String?
     var database: String
     var timeout: Duration
+
+    /// The host of `--host`, or none. Prints the usage error and returns nil for a bad one.
+    static func hosts(namedBy invocation: Invocation) -> [Host]? {
+        guard let name = invocation["host"] else { return [] }
+        if Config.PeerAddress.isHost(name), !name.contains("%") { return [Host(address: name)] }
+        warn("--host \(name): must be one host name or IP address, without a port")
+        return nil
+    }
 
     /// The members of `region`, or else of this node's, come first, and among them this node.
     static func hosts(_ report: StatusReport, nearTo region: String?) -> [Host] {

@@ -32,6 +32,9 @@ private struct ConfigurationWorld {
             machine.hostName = command["host"] ?? machine.hostName
             if command.has("lonely") { machine.addresses = [] }
             if command.has("no-postgres") { machine.postgresBinDirectories = [] }
+            if command.has("rpm") {
+                machine.postgresBinDirectories += ["/usr/pgsql-16/bin", "/usr/pgsql-17/bin"]
+            }
             return ""
         case "file":
             files[command.bare.first ?? ConfigurationSources.standardPath] = command.input.joined(

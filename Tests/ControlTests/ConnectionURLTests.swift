@@ -77,6 +77,18 @@ import Testing
         #expect(URLFormat.chosen(by: try invocation(["attach", "shop", "--format=jdbc"])) == .jdbc)
     }
 
+    @Test(arguments: ["db.example.com", "10.0.0.100", "fd00::1"]) func aHostIsNamed(_ name: String) throws {
+        for words in [["url"], ["attach", "shop"]] {
+            let hosts = ConnectionURL.hosts(namedBy: try invocation(words + ["--host", name]))
+            #expect(hosts?.map(\.address) == [name])
+        }
+    }
+
+    @Test(arguments: ["db.example.com:5432", "db:5432", "a,b", "a/b?c", "u@h", "two words"])
+    func whatIsNoHostIsRefused(_ name: String) throws {
+        #expect(ConnectionURL.hosts(namedBy: try invocation(["url", "--host", name])) == nil)
+    }
+
     /// With no agent and no proxy port, a command that went any further would end with another code.
     @Test func anUnknownFormatIsRefusedBeforeAnythingIsDone() throws {
         var configuration = Configuration(machine: LocalMachine.facts)

@@ -34,6 +34,8 @@ extension CommandTable {
     /// Of `url` and `attach`.
     static let urlFormat = CommandFlag(
         "format", "FORMAT", help: "libpq (all members; the default), single (one host) or jdbc")
+    static let urlHost = CommandFlag(
+        "host", "NAME", help: "name only this host: a DNS name, a virtual IP or a load balancer")
 
     static let accounts: [CommandEntry] = [
         CommandEntry(
@@ -81,7 +83,7 @@ extension CommandTable {
                 An application that was detached gets its database and objects back. Other roles
                 can't connect to that database, unless release 0.2 created the cluster.
                 """,
-            operand: app, flags: [superuser, urlFormat]),
+            operand: app, flags: [superuser, urlFormat, urlHost]),
         CommandEntry(
             id: .detach, summary: "Lock an application out, and keep its data.",
             details: """

@@ -274,7 +274,7 @@ public enum CommandTable {
                 CommandFlag("database", "NAME", help: "postgres when left out"),
                 CommandFlag("readonly", help: "for sessions that only read"),
                 CommandFlag("region", "REGION", help: "where the application runs"),
-                urlFormat,
+                urlFormat, urlHost,
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(

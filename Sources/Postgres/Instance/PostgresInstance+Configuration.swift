@@ -9,6 +9,7 @@ extension PostgresInstance {
             port: node.postgresPort, listenAddresses: node.listenAddress, clusterName: node.clusterName,
             adminRole: node.adminRole)
         programsFile = ProgramsFile(stateDirectory: node.stateDirectory, setting: node.namedBinDirectory)
+        allowsNewerVersion = node.allowNewerPostgres == .on
         walDirectory = node.walDirectory
         backupProgram = node.pgbackrestProgram
     }

@@ -10,6 +10,8 @@ public struct PostgresInstance: Hashable, Sendable {
     }
     private(set) var configuredBinDirectory: String
     public var programsFile: ProgramsFile?
+    /// The value of `allow_newer_postgres`.
+    public var allowsNewerVersion = false
     /// Where `pg_wal` lies, when the operator wants it on a disk of its own.
     public var walDirectory: String?
     /// The value of `tuning_memory`, in bytes.

@@ -19,14 +19,8 @@ extension PostgresInstance {
                     + "\(dataDirectory), such as postgres")
         }
         try checkPrograms()
+        let major = try checkVersion()
         do {
-            let version = try DataDirectory.binaryVersion(self)
-            let supported = PostgresVersion.supported
-            guard let major = Int(version), supported.contains(major) else {
-                throw PreflightFailure(
-                    description: "\(binDirectory) has Postgres \(version): \(supported.lowerBound) to "
-                        + "\(supported.upperBound) can be used")
-            }
             try checkDataDirectoryPath()
             // With damaged data the agent starts: it votes, and `matriarch reinit` needs it.
             try DataDirectory.isAbsent(self) ? checkParent() : DataDirectory.checkKind(self)
@@ -35,6 +29,19 @@ extension PostgresInstance {
         } catch {
             throw PreflightFailure(description: "\(error)")
         }
+    }
+
+    /// - Returns: the major version of the programs, if it can be used.
+    @discardableResult
+    public func checkVersion() throws(PreflightFailure) -> Int {
+        let major = Int(try requiring { try DataDirectory.binaryVersion(self) }) ?? 0
+        let supported = PostgresVersion.supported
+        let isNewer = major > supported.upperBound
+        if supported.contains(major) || isNewer && allowsNewerVersion { return major }
+        throw PreflightFailure(
+            description: "\(binDirectory) has Postgres \(major): \(supported.lowerBound) to "
+                + "\(supported.upperBound) can be used"
+                + (isNewer ? ". To try this one anyway, set allow_newer_postgres = on" : ""))
     }
 
     /// Refuses releases in which a commit may not wait for standbys though the settings say so: a session

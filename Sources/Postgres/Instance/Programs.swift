@@ -37,7 +37,8 @@ extension PostgresInstance {
     ) throws -> String {
         let major = programs.major
         let beside = binDirectory.replacing(#/\d+/bin\/*$/#, with: "\(major)/bin")
-        let usual = [beside, "/usr/lib/postgresql/\(major)/bin", configuredBinDirectory]
+        let packaged = ["/usr/lib/postgresql/\(major)/bin", "/usr/pgsql-\(major)/bin"]
+        let usual = [beside] + packaged + [configuredBinDirectory]
         var refusals: [PostgresError] = []
         for directory in programs.directory.map({ [$0] }) ?? usual {
             var other = self

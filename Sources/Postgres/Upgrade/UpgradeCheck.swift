@@ -107,6 +107,7 @@ public struct UpgradeCheck: Sendable {
         var new = instance
         let programs = PostgresPrograms(major: major, directory: directory)
         new.binDirectory = try instance.find(programs, needing: Self.programs)
+        try new.checkVersion()
         try new.checkWaitingCommits()
         return new.binDirectory
     }

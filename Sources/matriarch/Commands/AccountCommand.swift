@@ -144,7 +144,9 @@ struct AccountCommand: Subcommand {
     // MARK: apps
 
     func attach() -> ExitCode {
-        guard let format = URLFormat.chosen(by: invocation) else { return .usage }
+        guard let format = URLFormat.chosen(by: invocation),
+            let named = ConnectionURL.hosts(namedBy: invocation)
+        else { return .usage }
         return attempt { () throws(PostgresError) in
             let app = invocation["app"] ?? ""
             let name = Accounts.name(ofApp: app)
@@ -155,18 +157,20 @@ struct AccountCommand: Subcommand {
             }
             // The status is fetched first, so that nothing can fail between setting the password and printing
             // it.
-            let members = conversation.status().map { ConnectionURL.hosts($0, nearTo: nil) } ?? []
+            let hosts =
+                named.isEmpty
+                ? conversation.status().map { ConnectionURL.hosts($0, nearTo: nil) } ?? [] : named
             var request = AccountRequest(.attach, name)
             request.isSuperuser = invocation.has("superuser")
             let password = try perform(request).password ?? ""
-            if members.isEmpty {
+            if hosts.isEmpty {
                 warn("the agent did not list the members, so the URL names only this node")
             }
             if configuration.proxyPoolerPort != 0 {
                 warn("proxy_port leads to a pooler: add user and database \(name) to its settings")
             }
             let url = ConnectionURL(
-                hosts: members.isEmpty ? [.init(address: configuration.nodeAddress)] : members,
+                hosts: hosts.isEmpty ? [.init(address: configuration.nodeAddress)] : hosts,
                 port: configuration.proxyPort, user: name, password: password, database: name,
                 timeout: configuration.loginTime
             ).text(format)

@@ -8,7 +8,12 @@ struct URLCommand: Subcommand {
     let configuration: Configuration
 
     func run() -> ExitCode {
-        guard let format = URLFormat.chosen(by: invocation) else { return .usage }
+        guard let format = URLFormat.chosen(by: invocation),
+            let named = ConnectionURL.hosts(namedBy: invocation)
+        else { return .usage }
+        guard named.isEmpty || invocation["region"] == nil else {
+            return fail(.usage, "--region orders the members, and --host names none: give one of the two")
+        }
         var poller = StatusPoller(conversation)
         guard let report = poller.poll() else { return poller.code }
         guard !report.members.isEmpty else {
@@ -28,7 +33,7 @@ struct URLCommand: Subcommand {
             return fail(.refused, "no member is in region \(region); the regions are: \(known)")
         }
         let url = ConnectionURL(
-            hosts: ConnectionURL.hosts(report, nearTo: region), port: port,
+            hosts: named.isEmpty ? ConnectionURL.hosts(report, nearTo: region) : named, port: port,
             user: invocation["user"] ?? configuration.operatorRole,
             database: invocation["database"] ?? "postgres", timeout: configuration.loginTime
         ).text(format)

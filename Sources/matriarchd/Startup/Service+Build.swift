@@ -143,7 +143,11 @@ extension Service {
     ) throws {
         do throws(PreflightFailure) {
             try instance.finishMovingWAL()
-            settings.postgresMajor = try instance.preflight()
+            let major = try instance.preflight()
+            settings.postgresMajor = major
+            if !UpgradeCheck.majors.contains(major) {
+                Log.warning("Matriarch \(Release.version) was not tested with PostgreSQL \(major)")
+            }
             try checkDurability(instance, &settings, isMember: isMember)
         } catch {
             throw StartError(error.description)

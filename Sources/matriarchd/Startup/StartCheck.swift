@@ -58,6 +58,7 @@ extension Configuration {
             if nodeKind == .data {
                 if isRoot {
                     try postgresInstance.checkPrograms()
+                    try postgresInstance.checkVersion()
                     try postgresInstance.checkDataDirectoryPath()
                     try postgresInstance.checkWALDirectory()
                 } else {

@@ -1,3 +1,4 @@
+import Config
 import Consensus
 import Control
 import Platform
@@ -41,9 +42,13 @@ final class UpgradeHandler {
 
     func take(_ call: ControlCall) {
         let (majors, programs) = (UpgradeCheck.majors, call.arguments["bin-directory"])
-        guard let major = call.arguments["to"].flatMap({ Int($0) }), majors.contains(major) else {
+        let newest = node.configuration.allowNewerPostgres == .on ? 99 : majors.upperBound
+        guard let major = call.arguments["to"].flatMap({ Int($0) }), majors.lowerBound...newest ~= major
+        else {
             return call.fail(
-                .usage, "--to must name a major version of PostgreSQL, up to \(majors.upperBound)")
+                .usage,
+                "--to must name a major version of PostgreSQL, up to \(majors.upperBound). To try a "
+                    + "newer one, set allow_newer_postgres = on on every member")
         }
         guard programs?.hasPrefix("/") ?? true else {
             return call.fail(.usage, "--bin-directory must be an absolute path")
