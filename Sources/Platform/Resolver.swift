@@ -88,14 +88,39 @@ public final class Resolver {
         }
     }
 
+    /// The addresses of `host` whose reverse look-up gives that name again. This call waits.
+    ///
+    /// - Returns: nil when a name server has not answered.
+    public static func confirmedAddresses(of host: String) -> [SocketAddress]? {
+        let (found, code) = forward(host)
+        guard code == 0 || code == EAI_NONAME || code == noData else { return nil }
+        var confirmed: [SocketAddress] = []
+        for address in found {
+            var name = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+            let code = address.withSockaddr {
+                getnameinfo($0, $1, &name, socklen_t(NI_MAXHOST), nil, 0, NI_NAMEREQD)
+            }
+            guard code == 0 || code == EAI_NONAME else { return nil }
+            if code == 0, strcasecmp(name, host) == 0 { confirmed.append(address) }
+        }
+        return confirmed
+    }
+
+    /// EAI_NODATA, which glibc hides behind _GNU_SOURCE.
+    private static let noData: Int32 = -5
+
     private static func lookUp(_ host: String) -> Answer {
+        let (addresses, code) = forward(host)
+        let problem = code == 0 ? "no address" : String(cString: gai_strerror(code))
+        return Answer(addresses: addresses, failure: addresses.isEmpty ? "\(host): \(problem)" : nil)
+    }
+
+    private static func forward(_ host: String) -> (addresses: [SocketAddress], code: Int32) {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
         let code = getaddrinfo(host, nil, &hints, &list)
-        if code != 0 {
-            return Answer(addresses: [], failure: "\(host): \(String(cString: gai_strerror(code)))")
-        }
+        if code != 0 { return ([], code) }
         defer { freeaddrinfo(list) }
         var addresses: [SocketAddress] = []
         var entry = list
@@ -105,9 +130,7 @@ public final class Resolver {
                 addresses.append(address)
             }
         }
-        return addresses.isEmpty
-            ? Answer(addresses: [], failure: "\(host): no address")
-            : Answer(addresses: addresses, failure: nil)
+        return (addresses, 0)
     }
 }
 

@@ -48,27 +48,30 @@ struct AdoptedAccess {
             guard refusals.isEmpty else { return report.obstacles += refusals }
             let client = try ClientRules(rules: rules.text, ident: ident?.text ?? "")
             try client.check(on: old.version)
-            _ = try ClientClasses(client.rules, try OwnNetworks.read())
+            let own = try OwnNetworks.read(for: client.rules)
+            _ = try ClientClasses(client.rules, own)
             var trial = old
             // systemd makes the runtime directory when the agent starts.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
                 report.lines.append("Postgres could not try the rules: \(reason)")
             }
-            report.lines += notes(client)
+            report.lines += notes(client, own)
         } catch {
             report.obstacles.append((error as? AccessError).map(located) ?? "\(error)")
         }
     }
 
-    private func notes(_ client: ClientRules) -> [String] {
+    private func notes(_ client: ClientRules, _ own: OwnNetworks) -> [String] {
         var notes = [
             "\(path) becomes the cluster's access rules, with its user name maps. An address still means the "
                 + "client's, through whichever node it comes; local rules hold for the socket in "
                 + "\(old.socketDirectory)"
         ]
         notes += client.rules.compactMap { rule in
-            change(of: rule).map { located(AccessError(line: rule.line.number, $0)) }
+            (rule.unmatchedName(own) ?? change(of: rule)).map {
+                located(AccessError(line: rule.line.number, $0))
+            }
         }
         if old.hasPooler, client.dependsOnAddress { notes.append(PostgresInstance.poolerWarning.reason) }
         if !admitsOperator(client), let role = old.operatorRole {

@@ -13,7 +13,7 @@ extension PostgresInstance {
             }
             let rules = try HBARule.all(in: generated)
             let matcher = try AccessMatcher(self, until: Deadline.after(budget))
-            findings += try hostsslFindings(rules, matcher) + slotFindings(matcher)
+            findings += try hostsslFindings(rules, matcher) + nameFindings(rules) + slotFindings(matcher)
             // The roles are the same on all members.
             if try matcher.query("select pg_is_in_recovery()").value == "f" {
                 findings += try superuserFindings(rules, matcher)
@@ -35,6 +35,18 @@ extension PostgresInstance {
                 .warning, "access", "line \(line) of the rules is hostssl, and matches no client: ssl is off",
                 remedy: "matriarch config set tls=on")
         ]
+    }
+
+    private func nameFindings(_ rules: [HBARule]) throws -> [Finding] {
+        let own = try OwnNetworks.read(for: rules)
+        return rules.compactMap { rule in
+            guard let line = ClientRules.origin(of: rule.line), let problem = rule.unmatchedName(own) else {
+                return nil
+            }
+            return Finding(
+                .warning, "access", "in line \(line) of the rules, \(problem)",
+                remedy: "correct the name in DNS or /etc/hosts, or write the host's address")
+        }
     }
 
     private func superuserFindings(_ rules: [HBARule], _ matcher: AccessMatcher) throws -> [Finding] {

@@ -2,7 +2,7 @@
 /// when a rule needs that.
 package final class AccessMatcher {
     private let instance: PostgresInstance
-    private let own: OwnNetworks
+    private var own: OwnNetworks
     private let deadline: Int64
     private var session: Session?
     private var groups: [String: [String]] = [:]
@@ -24,7 +24,8 @@ package final class AccessMatcher {
     package func firstRule(
         of rules: [HBARule], user: String, database: String?, address: IPNetwork?, tls: Bool
     ) throws -> HBARule? {
-        try rules.first { rule in
+        own.resolve(rules)
+        return try rules.first { rule in
             let isFromThere =
                 address.map { address in
                     rule.kind.matches(tls: tls) && rule.networks(own).contains { $0.contains(address) }
@@ -77,6 +78,7 @@ package final class AccessMatcher {
     ///
     /// - Parameter user: nil for any role.
     func openings(in rules: [HBARule], for user: String?) throws -> [(rule: HBARule, network: IPNetwork)] {
+        own.resolve(rules)
         var rejects: [HBARule] = []
         var openings: [(rule: HBARule, network: IPNetwork)] = []
         for rule in rules where rule.kind != .local {

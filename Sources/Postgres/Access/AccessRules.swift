@@ -41,8 +41,12 @@ package struct AccessRules {
     private var classes: ClientClasses?
     /// Why the rules are left out.
     private var failure: String?
+    private var own = OwnNetworks()
 
-    private init(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws {
+    /// - Parameter named: the addresses of host names that are not to be looked up again.
+    private init(
+        _ configuration: ManagedConfiguration, _ instance: PostgresInstance, named: HostAddresses.Table = [:]
+    ) throws {
         for name in configuration.credentials.roles where name.contains(where: { $0 == "\"" || $0.isNewline })
         {
             throw PostgresError.refused(
@@ -52,10 +56,11 @@ package struct AccessRules {
         isRunning = Postmaster.find(instance) != nil
         present = (try? Files.readText(Self.hbaFile(instance))) ?? ""
         guard let security = configuration.security, let policy = security.access else { return }
-        let own = try OwnNetworks.read()
+        own = try OwnNetworks.read()
+        own.named = named
         // Rules that failed are tried again at a start, and in a new revision.
         if isRunning, present.contains(revisionLine + "\n") { failure = Self.reason(in: present) }
-        if failure == nil { take(policy, own) }
+        if failure == nil { take(policy) }
         guard failure != nil else { return }
         // Postgres would not start with such rules, and a reload would keep the former ones.
         client = ClientRules()
@@ -64,13 +69,14 @@ package struct AccessRules {
 
     private var revisionLine: String { "# Tried in revision \(configuration.security?.revision ?? 0)." }
 
-    private mutating func take(_ policy: AccessPolicy, _ own: OwnNetworks) {
+    private mutating func take(_ policy: AccessPolicy) {
         do throws(AccessError) {
             let rules = try ClientRules(policy)
             try rules.check(on: instance.version)
             // Rules that could not be tried are taken.
             if !isRunning || !isWritten(rules) { _ = try TrialServer(instance).obstacle(toLoading: rules) }
             if configuration.security?.needsClientAddress == true {
+                own.resolve(rules.rules)
                 classes = try ClientClasses(rules.rules, own)
             }
             client = rules
@@ -107,7 +113,9 @@ package struct AccessRules {
             // If somebody has damaged the file, the former aliases are refused.
             former = classes.formerLines(of: inUse, in: (try? HBARule.all(in: String(section))) ?? [])
         }
-        return try writeFiles(former: former) || Files.exists(Self.pendingMarker(instance))
+        let isChanged = try writeFiles(former: former)
+        HostAddresses.noteWritten(own.named, for: instance)
+        return isChanged || Files.exists(Self.pendingMarker(instance))
     }
 
     private func writeFiles(former: [String]) throws -> Bool {
@@ -144,7 +152,9 @@ package struct AccessRules {
     static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
         let instance = context.instance
         if Files.exists(pendingMarker(instance)) || classesInUse(instance) != ClientClasses.blank {
-            if try SpareLogin.excluded(during: { try AccessRules(configuration, instance).retireClasses() }) {
+            let named = HostAddresses.lastWritten(for: instance)
+            let retire = { try AccessRules(configuration, instance, named: named).retireClasses() }
+            if try SpareLogin.excluded(during: retire) {
                 _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
                 // The postmaster has handled the signal before it accepts the second session after it.
                 _ = try context.openSession()

@@ -25,7 +25,8 @@ extension PostgresInstance {
         var trial = AccessTrial()
         do {
             let client = try ClientRules(policy)
-            _ = try ClientClasses(client.rules, try OwnNetworks.read())
+            let own = try OwnNetworks.read(for: client.rules)
+            _ = try ClientClasses(client.rules, own)
             guard Files.exists(data("global/pg_control")) else {
                 return AccessTrial(obstacle: "it has no data")
             }
@@ -39,7 +40,8 @@ extension PostgresInstance {
                     line: rule.line.number,
                     "hostssl matches no client while ssl is off: first run `matriarch config set tls=on`")
             }
-            trial.warnings = client.rules.compactMap { warning(about: $0, client) } + reachWarnings(client)
+            trial.warnings =
+                client.rules.compactMap { warning(about: $0, client, own) } + reachWarnings(client)
             if isPooled, policy.dependsOnAddress { trial.warnings.append(Self.poolerWarning) }
         } catch let error as AccessError {
             trial.refusal = error
@@ -51,8 +53,9 @@ extension PostgresInstance {
         "for clients of the pooler the addresses in the rules have no effect, since Postgres sees the "
             + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
 
-    private func warning(about rule: HBARule, _ client: ClientRules) -> AccessError? {
+    private func warning(about rule: HBARule, _ client: ClientRules, _ own: OwnNetworks) -> AccessError? {
         let line = rule.line.number
+        if let problem = rule.unmatchedName(own) { return AccessError(line: line, problem) }
         if rule.kind != .local, rule.method == "ident" {
             return AccessError(
                 line: line, "ident works only at port \(port): through a proxy this line rejects its clients")

@@ -1,3 +1,4 @@
+internal import Config
 public import Supervision
 
 /// The operator's rules and user name maps, parsed and checked for all that needs no Postgres.
@@ -15,6 +16,9 @@ package struct ClientRules {
         rules = try HBARule.all(in: text)
         for rule in rules {
             if let reason = Self.refusal(to: rule) { throw AccessError(line: rule.line.number, reason) }
+        }
+        if Set(rules.compactMap(\.hostName)).count > HostAddresses.mostNames {
+            throw AccessError("rules may have at most \(HostAddresses.mostNames) host names: write networks")
         }
         if rules.isEmpty {
             throw AccessError(
@@ -41,9 +45,12 @@ package struct ClientRules {
             return
                 "the value of \(hidden.name) is hidden: take the rules from `matriarch access show` as root"
         }
-        if case .name(let name) = rule.address {
-            return "\"\(name)\" is not an IP address, and behind a proxy Postgres can't look up a client's "
-                + "host name: write the host's addresses, such as 10.1.2.3/32"
+        if let name = rule.hostName, name.hasPrefix(".") {
+            return "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't look "
+                + "a client up: write whole host names, or a network such as 10.1.0.0/16"
+        }
+        if let name = rule.hostName, !Config.PeerAddress.isHost(name) {
+            return "\"\(name)\" is neither a host name nor an address such as 10.1.2.3/32"
         }
         if case .network(let network) = rule.address, ClientClasses.range.contains(network) {
             return "\(ClientClasses.range) is reserved for the proxy: write the clients' own addresses"

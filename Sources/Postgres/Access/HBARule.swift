@@ -32,6 +32,7 @@ package struct HBARule {
     package var method: String { tail[0][0].value }
     var options: [AccessWord] { Array(tail.dropFirst().joined()) }
     package var isReject: Bool { method == "reject" }
+    var hostName: String? { if case .name(let name) = address { name.lowercased() } else { nil } }
 
     private static let methods = [
         "trust", "reject", "scram-sha-256", "md5", "password", "gss", "sspi", "ident", "peer", "ldap",
@@ -106,15 +107,22 @@ package struct HBARule {
         return .network(network)
     }
 
-    /// The addresses that it matches; none for `local` and for a host name.
+    /// The addresses that it matches; none for `local`.
     func networks(_ own: OwnNetworks) -> [IPNetwork] {
         switch address {
         case .all: IPNetwork.everywhere
         case .samehost: own.hosts
         case .samenet: own.subnets
         case .network(let network): [network]
-        case .name, nil: []
+        case .name: hostName.flatMap { own.named[$0] } ?? []
+        case nil: []
         }
+    }
+
+    /// Says so if the rule's host name has no address.
+    package func unmatchedName(_ own: OwnNetworks) -> String? {
+        guard let hostName, networks(own).isEmpty else { return nil }
+        return "\(hostName) matches no client: it has no address whose reverse look-up gives that name"
     }
 
     /// The rule on one line, with another address, and without its comment.

@@ -65,12 +65,25 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
     }
 }
 
-/// What `samehost` and `samenet` stand for on this machine.
+/// What `samehost`, `samenet` and host names stand for on this machine.
 package struct OwnNetworks {
     var hosts: [IPNetwork] = []
     var subnets: [IPNetwork] = []
+    var named: HostAddresses.Table = [:]
 
-    package static func read() throws(SystemError) -> OwnNetworks {
+    /// Adds the host names of these rules. This call may wait for a name server.
+    mutating func resolve(_ rules: [HBARule]) {
+        let missing = Set(rules.compactMap(\.hostName)).subtracting(named.keys)
+        named.merge(HostAddresses.table(of: missing)) { $1 }
+    }
+
+    package static func read(for rules: [HBARule]) throws(SystemError) -> OwnNetworks {
+        var own = try read()
+        own.resolve(rules)
+        return own
+    }
+
+    static func read() throws(SystemError) -> OwnNetworks {
         var list: UnsafeMutablePointer<ifaddrs>?
         try system("getifaddrs") { getifaddrs(&list) }
         defer { freeifaddrs(list) }

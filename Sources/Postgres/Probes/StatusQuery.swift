@@ -256,6 +256,7 @@ final class StatusQuery {
         report.isBelowRequirements = found.unmet != nil
         report.hasDrifted =
             tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)
+            || HostAddresses.hasDrifted(instance)
         let pause =
             occasion.replay == "paused"
             ? PostgresReport.keptBehind + "paused (pg_wal_replay_resume())" : nil

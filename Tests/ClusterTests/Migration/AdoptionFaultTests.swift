@@ -111,7 +111,7 @@ extension RealPostgres {
             try old.create()
             try old.shell(
                 """
-                printf 'local all all trust\\nhost all all one.example md5\\nhost all all localhost md5\\n' \\
+                printf 'local all all trust\\nhost all all .example md5\\nhost all all .local md5\\n' \\
                     > $PGDATA/pg_hba.conf
                 echo "archive_command = 'cp %p ../archive'" >> $PGDATA/postgresql.conf
                 """)

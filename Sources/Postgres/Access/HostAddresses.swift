@@ -1,0 +1,92 @@
+internal import Platform
+internal import Synchronization
+
+/// The addresses that the host names in access rules stand for (docs/internals/access.md: Host names).
+///
+/// Each name is looked up on a thread of its own, so that a silent name server delays no failover.
+enum HostAddresses {
+    typealias Table = [String: [IPNetwork]]
+
+    static let mostNames = 64
+    private static let mostAddresses = 64
+    private static let interval = Duration.seconds(10)
+    /// The first answer for a name is awaited for this long. Until it comes, the name matches no client.
+    private static let firstWait = Duration.seconds(2)
+    /// A name that nobody has asked about for this long begins anew.
+    private static let retention = Duration.seconds(60)
+
+    private struct Entry {
+        var addresses: [IPNetwork] = []
+        var awaitedUntil = Deadline.after(firstWait)
+        var keptUntil: Int64 = 0
+        /// Nil during a look-up.
+        var nextLookUp: Int64? = 0
+    }
+
+    private static let entries = Mutex<[String: Entry]>([:])
+    /// What the generated pg_hba of each data directory was written with.
+    private static let written = Mutex<[String: Table]>([:])
+
+    static func table(of names: Set<String>) -> Table {
+        guard !names.isEmpty else { return [:] }
+        _ = renew(names)
+        _ = Deadline.poll(for: firstWait, every: .milliseconds(2)) {
+            entries.withLock { all in names.allSatisfy { Deadline.isPast(all[$0]?.awaitedUntil ?? 0) } }
+        }
+        return renew(names)
+    }
+
+    static func lastWritten(for instance: PostgresInstance) -> Table {
+        written.withLock { $0[instance.dataDirectory] ?? [:] }
+    }
+
+    static func noteWritten(_ table: Table, for instance: PostgresInstance) {
+        written.withLock { $0[instance.dataDirectory] = table }
+    }
+
+    /// Whether a name in the generated pg_hba has other addresses now. This call does not wait.
+    static func hasDrifted(_ instance: PostgresInstance) -> Bool {
+        let table = lastWritten(for: instance)
+        return !table.isEmpty && renew(Set(table.keys)) != table
+    }
+
+    /// Begins the look-ups that are due, and returns what is known so far.
+    private static func renew(_ names: Set<String>) -> Table {
+        var (table, due): (Table, [String]) = ([:], [])
+        entries.withLock { all in
+            all = all.filter { !Deadline.isPast($0.value.keptUntil) || $0.value.nextLookUp == nil }
+            for name in names {
+                var entry = all[name] ?? Entry()
+                entry.keptUntil = Deadline.after(retention)
+                if entry.nextLookUp.map(Deadline.isPast) == true {
+                    entry.nextLookUp = nil
+                    due.append(name)
+                }
+                (all[name], table[name]) = (entry, entry.addresses)
+            }
+        }
+        for name in due {
+            do {
+                try Thread.start(name: "host-name") { take(Resolver.confirmedAddresses(of: name), of: name) }
+                    .detach()
+            } catch {
+                Log.warning("\(name) of the access rules is not looked up", [("error", "\(error)")])
+                take(nil, of: name)
+            }
+        }
+        return table
+    }
+
+    /// - Parameter found: nil keeps the last answer.
+    private static func take(_ found: [SocketAddress]?, of name: String) {
+        let addresses = found.map { found in
+            found.compactMap { IPNetwork(address: $0.host)?.unmapped }
+                .filter { !ClientClasses.range.contains($0) }.sorted().prefix(mostAddresses)
+        }
+        entries.withLock { all in
+            if let addresses { all[name]?.addresses = Array(addresses) }
+            all[name]?.awaitedUntil = 0
+            all[name]?.nextLookUp = Deadline.after(interval)
+        }
+    }
+}
