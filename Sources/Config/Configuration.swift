@@ -37,7 +37,10 @@ public struct Configuration: Hashable, Sendable {
     /// Nil: the program is searched for.
     public var pgbackrestProgram: String?
     public var stateDirectory = "/var/lib/matriarch/state"
-    public var runtimeDirectory = "/run/matriarch"
+    public var runtimeDirectory = Configuration.usualRuntimeDirectory
+    private static let usualRuntimeDirectory = "/run/matriarch"
+    /// Only one node of a machine can have the usual runtime directory.
+    public var mayShareMachine: Bool { runtimeDirectory != Configuration.usualRuntimeDirectory }
     public var postgresBinDirectory = ""
     /// Nil while `postgres_bin_directory` is not set.
     public var namedBinDirectory: String? { isSet("postgres_bin_directory") ? postgresBinDirectory : nil }

@@ -64,6 +64,7 @@ public struct AdoptionTerms: Sendable {
     public var wantsTLS = false
     public var proxyPort = 0
     public var proxySocketDirectory: String?
+    public var mayShareMachine = false
     public var replicationRole = ""
     public var isReplicationPasswordGiven = false
     /// Nil when the agent would make one up.

@@ -163,12 +163,20 @@ struct SettingDifferences {
                 "clients may come from networks that could not reach Postgres before: only the access rules "
                     + "and listen_address keep them out")
         }
-        if terms.proxySocketDirectory == nil {
-            notes.append(
-                "the unix socket is in \(instance.socketDirectory); for one at the old place that "
-                    + "leads to the primary, set proxy_socket_directory")
+        return try notes + [socketNote()]
+    }
+
+    private func socketNote() throws -> String {
+        let usual = SocketLinks.usualDirectory
+        let clients = "clients and jobs that use a socket, such as those of pg_cron,"
+        if let directory = terms.proxySocketDirectory {
+            return
+                "the socket of port \(terms.proxyPort) in \(directory) leads to the primary, where "
+                + "\(clients) meet the rules for 127.0.0.1, and not the local ones"
         }
-        return notes
+        let place = terms.mayShareMachine ? "" : ", and linked from \(usual)"
+        return "the unix socket is in \(instance.socketDirectory)\(place); it was in "
+            + "\(try now("unix_socket_directories")): \(clients) fail with any other directory"
     }
 
     private func fileNotes() -> [String] {

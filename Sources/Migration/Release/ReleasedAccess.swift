@@ -32,7 +32,7 @@ struct ReleasedAccess {
             ] + sources.map { "\(kind)  all,replication  \(replication)  \($0)  scram-sha-256" }
             + ["host  all,replication  \(replication)  all  reject", "", "# People and applications."]
         let superuser = peerLine(credentials.operatorRole)
-        guard let policy else { return AccessRules.text(own + [superuser]) + AccessPolicy.defaultRules }
+        guard let policy else { return AccessRules.text(own + [superuser]) + AccessPolicy.defaultRules() }
         // The empty line ends a last rule that has a backslash at its end.
         return AccessRules.text(own + [policy.rules, "", "# Unless a rule above decides.", superuser])
     }

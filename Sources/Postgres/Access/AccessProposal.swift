@@ -43,8 +43,8 @@ public struct AccessListing: Codable, Sendable {
         case isRedacted = "redacted"
     }
 
-    public init(_ policy: AccessPolicy?, showsSecrets: Bool) throws(AccessError) {
-        (rules, ident) = (policy?.rules ?? AccessPolicy.defaultRules, policy?.ident ?? "")
+    public init(_ policy: AccessPolicy?, peerRole: String? = nil, showsSecrets: Bool) throws(AccessError) {
+        (rules, ident) = (policy?.rules ?? AccessPolicy.defaultRules(peerRole: peerRole), policy?.ident ?? "")
         (isDefault, isRedacted) = (policy == nil, policy != nil && !showsSecrets)
         guard isRedacted else { return }
         (rules, ident) = (try AccessPolicy.forEverybody(rules), try AccessPolicy.forEverybody(ident))

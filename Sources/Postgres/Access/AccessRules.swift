@@ -121,7 +121,7 @@ package struct AccessRules {
     private func writeFiles(former: [String]) throws -> Bool {
         let login = ReplicationLogin(configuration, instance)
         let names =
-            Self.identText(configuration.credentials) + login.identLines + Self.text(client?.identLines ?? [])
+            Self.identText(configuration) + login.identLines + Self.text(client?.identLines ?? [])
         let rules = hbaText(login, former: former)
         let isSame = rules == present && names == (try? Files.readText(Self.identFile(instance)))
         if !isSame, client != nil || present.contains(Self.rulesHeading) {
@@ -195,15 +195,19 @@ package struct AccessRules {
     /// in front hides where a client comes from.
     static func hbaText(_ configuration: ManagedConfiguration, _ login: ReplicationLogin) -> String {
         let admin = quoted(configuration.credentials.adminRole)
-        let own = [
-            heading,
-            "# The agent's own role: its system user over the unix socket, nobody over the network.",
-            "local  all,replication  \(admin)  peer map=\(map)",
-            "local  all  all  scram-sha-256",
-            "local  replication  all  reject",
-            "host  all,replication  \(admin)  all  reject",
-            "# WAL goes to members only; a database connection of the same role serves pg_rewind.",
-        ]
+        let peers =
+            [
+                heading,
+                "# The agent's own role: its system user over the unix socket, nobody over the network.",
+                "local  all,replication  \(admin)  peer map=\(map)",
+            ] + peerOperator(configuration).map { "local  all  \($0)  peer map=\(map)" }
+        let own =
+            peers + [
+                "local  all  all  scram-sha-256",
+                "local  replication  all  reject",
+                "host  all,replication  \(admin)  all  reject",
+                "# WAL goes to members only; a database connection of the same role serves pg_rewind.",
+            ]
         let others = [
             "host  replication  all  all  reject", "# People and applications.",
             "host  all  all  all  scram-sha-256",
@@ -220,8 +224,19 @@ package struct AccessRules {
             + ["host  all,replication  \(role)  all  reject"]
     }
 
-    static func identText(_ credentials: Credentials) -> String {
-        text([heading, "\(map)  \(quoted(OwnUser.name))  \(quoted(credentials.adminRole))"])
+    /// The operator's role in quotes, if it logs in by peer.
+    private static func peerOperator(_ configuration: ManagedConfiguration) -> [String] {
+        let isPeer = configuration.hasPeerOperator && configuration.security?.access == nil
+        return isPeer ? [quoted(configuration.credentials.operatorRole)] : []
+    }
+
+    /// The agent's role comes first, for `adminRole(of:)`.
+    private static func identText(_ configuration: ManagedConfiguration) -> String {
+        let user = quoted(OwnUser.name)
+        let operators = peerOperator(configuration).flatMap {
+            ["\(map)  \(user)  \($0)", "\(map)  root  \($0)"]
+        }
+        return text([heading, "\(map)  \(user)  \(quoted(configuration.credentials.adminRole))"] + operators)
     }
 
     package static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }

@@ -46,7 +46,8 @@ package struct ClientRules {
                 "the value of \(hidden.name) is hidden: take the rules from `matriarch access show` as root"
         }
         if let name = rule.hostName, name.hasPrefix(".") {
-            return "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't look "
+            return
+                "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't look "
                 + "a client up: write whole host names, or a network such as 10.1.0.0/16"
         }
         if let name = rule.hostName, !Config.PeerAddress.isHost(name) {
@@ -121,12 +122,16 @@ extension AccessPolicy {
     }
 
     /// Rules that allow what a cluster without rules allows.
-    public static let defaultRules = """
+    ///
+    /// - Parameter peerRole: the role that logs in over the Unix socket by peer.
+    public static func defaultRules(peerRole: String? = nil) -> String {
+        """
         # No rules are set: every role with a password may log in from anywhere.
-        local  all  all       scram-sha-256
+        \(peerRole.map { "local  all  \"\($0)\"  peer\n" } ?? "")local  all  all       scram-sha-256
         host   all  all  all  scram-sha-256
 
         """
+    }
 
     /// Rules or maps without secrets. Comments are left out too, since a rule that was commented out still
     /// has its password. The lines keep their numbers.

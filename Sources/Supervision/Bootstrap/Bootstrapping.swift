@@ -83,7 +83,7 @@ extension Node {
             synchronousMode: settings.synchronousMode)
         // With a founder of release 0.2 the cluster begins as one of that release.
         if founders.allSatisfy({ $0.id == me || bootstrap.knowsSecurity($0.id) }) {
-            document.security = firstSecurity
+            (document.security, document.hasPeerOperator) = (firstSecurity, true)
             (document.isTuned, document.diskReadOnlyAt) = (settings.wantsTuning, settings.diskReadOnlyAt)
         }
         let proposal = BootstrapProposal(document: document, proposer: me)

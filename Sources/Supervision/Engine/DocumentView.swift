@@ -85,7 +85,7 @@ extension ClusterDocument {
         configuration.memberNames = members.map(\.id.name)
         configuration.unaliasedAddresses = unaliasedAddresses
         configuration.settings = postgresSettings
-        configuration.backup = backup
+        (configuration.backup, configuration.hasPeerOperator) = (backup, hasPeerOperator)
         (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)
         (configuration.clusterID, configuration.security) = (clusterID, security)
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)

@@ -146,6 +146,7 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var security: Security?
     public var backup: BackupPolicy?
     public var isTuned = false
+    public var hasPeerOperator = false
     /// Applications' transactions are read-only, because a disk is nearly full.
     public var isReadOnly = false
     /// This member keeps as little WAL as it can.

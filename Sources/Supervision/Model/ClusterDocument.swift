@@ -53,6 +53,8 @@ public struct ClusterDocument: RegisterDocument {
         var diskReadOnlyAt: Int?
         var fullDisk: FullDisk?
         var upgrade: MajorUpgrade?
+        /// Nil in a cluster that was created before release 0.4.
+        var hasPeerOperator: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -218,6 +220,11 @@ public struct ClusterDocument: RegisterDocument {
     public var isTuned: Bool {
         get { cell[0].isTuned ?? false }
         set { cell[0].isTuned = newValue ? true : nil }
+    }
+    /// While no access rules are set, the operator's role logs in over the Unix socket by peer.
+    public var hasPeerOperator: Bool {
+        get { cell[0].hasPeerOperator ?? false }
+        set { cell[0].hasPeerOperator = newValue ? true : nil }
     }
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? {

@@ -40,7 +40,8 @@ final class AccessHandler {
     private func show(_ call: ControlCall) {
         let showsSecrets = call.asker.mayDoAll
         let listing: AccessListing
-        do { listing = try AccessListing(policy, showsSecrets: showsSecrets) } catch {
+        let peerRole = node.document.flatMap { $0.hasPeerOperator ? $0.credentials.operatorRole : nil }
+        do { listing = try AccessListing(policy, peerRole: peerRole, showsSecrets: showsSecrets) } catch {
             return call.fail(.refused, error.description)
         }
         guard call.arguments["effective"] != nil else { return call.reply(listing) }

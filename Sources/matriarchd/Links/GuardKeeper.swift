@@ -84,10 +84,11 @@ final class GuardKeeper {
         refresh(then)
     }
 
-    /// Disconnects, and ends the guard if this agent starts guards. Postgres must be stopped by then.
+    /// Disconnects and ends the guard, so that the next one starts by its unit as it is then. Postgres must be
+    /// stopped by now.
     func leave() {
         isLeaving = true
-        if spawns, let pid = link?.guardProcess { Glibc.kill(pid, SIGTERM) }
+        if let pid = link?.guardProcess { Glibc.kill(pid, SIGTERM) }
         link?.close()
         link = nil
     }

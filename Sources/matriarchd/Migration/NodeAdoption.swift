@@ -51,6 +51,7 @@ struct NodeAdoption {
         var terms = AdoptionTerms()
         (terms.lease, terms.wantsTLS) = (configuration.leaseDuration, configuration.tls == .on)
         terms.synchronousMode = configuration.synchronousMode.rawValue
+        terms.mayShareMachine = configuration.mayShareMachine
         (terms.proxyPort, terms.proxySocketDirectory) = (
             configuration.proxyPort, configuration.proxySocketDirectory
         )

@@ -24,7 +24,7 @@ struct NodeRelease {
         var member = ReleasedMember(
             configuration.nodeName, of: document, instance: instance, proxyPort: configuration.proxyPort)
         member.proxySocketDirectory = configuration.proxySocketDirectory
-        member.mayShareMachine = configuration.runtimeDirectory != Self.usualRuntimeDirectory
+        member.mayShareMachine = configuration.mayShareMachine
         if let certificate = configuration.tlsCertificateFile, let key = configuration.tlsKeyFile,
             let authorities = configuration.tlsCAFile
         {
@@ -32,8 +32,6 @@ struct NodeRelease {
         }
         return member
     }
-
-    private static let usualRuntimeDirectory = "/run/matriarch"
 
     /// From here on the node is released, whatever fails afterwards.
     func begin(_ document: ClusterDocument) throws {

@@ -55,7 +55,19 @@ extension Service {
         do { try web?.resume() } catch { Log.error("the checks can't be answered: \(error)") }
     }
 
+    /// Links the ports that this node has. The proxy's own socket goes before a link.
+    private func linkSockets() {
+        guard configuration.nodeKind == .data, !configuration.mayShareMachine else { return }
+        let isProxys = configuration.proxySocketDirectory.map { Files.isSame($0, SocketLinks.usualDirectory) }
+        let ports = [configuration.postgresPort] + (isProxys == true ? [] : [configuration.proxyPort])
+        let links = SocketLinks(to: configuration.postgresInstance)
+        do { try links.keep(ports: ports.filter { $0 != 0 }) } catch {
+            Log.warning("clients without a host do not find Postgres", [("error", "\(error)")])
+        }
+    }
+
     func begin(_ agent: Agent) throws {
+        linkSockets()
         try agent.states.start()
         agent.guardKeeper.connect()
         agent.proxyLink?.start()
@@ -188,7 +200,7 @@ extension Service {
         loop.at(BootClock.now() + interval / 3) { [weak self] in self?.keepWatchdogFed(loop) }
     }
 
-    /// Shuts down after Postgres has stopped. The guard and the proxy end too if the agent started them, and
+    /// Shuts down after Postgres has stopped. The guard ends too, the proxy if the agent started it, and
     /// the last messages to the peers get a moment to be sent.
     private func end(_ loop: EventLoop, _ agent: Agent) {
         agent.guardKeeper.leave()
