@@ -82,6 +82,9 @@ public struct Configuration: Hashable, Sendable {
     public var hangFailover = Switch.off
     public var hangTimeout = Duration.seconds(10)
     public var cascade = Cascade.region
+    /// Nil: no watchdog is used.
+    public var watchdogDevice: String?
+    public var watchdogTimeout = Duration.seconds(3)
 
     // Roles and passwords
     public var operatorRole = "postgres"

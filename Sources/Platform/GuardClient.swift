@@ -26,6 +26,7 @@ public struct GuardProgram: Sendable {
     public var postgres: String
     /// Where Postgres's own output goes; nil leaves it on the guard's.
     public let logFile: String?
+    public var watchdog: (device: String, seconds: Int64)?
 
     public init(
         executable: String, runtimeDirectory: String, dataDirectory: String, postgres: String,
@@ -48,6 +49,9 @@ public struct GuardProgram: Sendable {
             postgres,
         ]
         if let logFile { arguments += ["--log", logFile] }
+        if let watchdog {
+            arguments += ["--watchdog", watchdog.device, "--watchdog-timeout", String(watchdog.seconds)]
+        }
         return arguments
     }
 

@@ -140,7 +140,8 @@ public struct GuardEvent: Hashable, Sendable {
         case exited
         /// A kill is complete; nothing of Postgres is left.
         case killed
-        /// The guard has begun to kill Postgres: "deadline", "standby-signal-missing" or "stop-bound".
+        /// The guard has begun to kill Postgres: "deadline", "standby-signal-missing", "stop-bound" or
+        /// "watchdog".
         case fenced(reason: String)
     }
 

@@ -17,8 +17,8 @@
 #define FIELD_SEPARATOR '\x1f'
 
 struct options {
-    const char *runtime_directory, *data_directory, *postgres, *log_file;
-    int64_t stop_bound;
+    const char *runtime_directory, *data_directory, *postgres, *log_file, *watchdog;
+    int64_t stop_bound, watchdog_timeout;
     mode_t socket_mode;
 };
 
@@ -51,6 +51,13 @@ struct postgres {
     bool doomed;
 };
 
+struct watchdog {
+    /// -1 while the device is closed, and its timer off.
+    int fd;
+    /// `deadline` is the lease's, and stays when a kill disarms.
+    int64_t fed_at, deadline;
+};
+
 struct connection {
     int fd;
     uint64_t session;
@@ -62,6 +69,7 @@ struct guard {
     struct options options;
     struct lease lease;
     struct postgres postgres;
+    struct watchdog watchdog;
     struct connection connections[CONNECTION_LIMIT];
     int connection_count, listener, timer, signals, inotify;
     uint64_t newest_session;
@@ -93,6 +101,14 @@ bool standby_signal_exists(const struct guard *guard);
 void postgres_examine(struct guard *guard);
 /// Names the processes that a kill has not ended yet.
 void postgres_survivors(char *text, size_t size);
+
+#define WATCHDOG_PAUSE (100 * MILLISECOND)
+/// Tries the device, if there is one, and says why it can't be used.
+bool watchdog_check(const struct options *options);
+/// Starts the timer, if there is a device. MUST come before Postgres may write until `deadline`.
+refusal watchdog_open(struct guard *guard, int64_t deadline);
+/// Feeds or closes the device. False when Postgres must be killed now, to spare the machine a reset.
+bool watchdog_tend(struct guard *guard);
 
 /// Ends what is over (lease, stop, standby without its signal file). MUST run before every request is
 /// looked at.

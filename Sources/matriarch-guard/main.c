@@ -28,6 +28,7 @@
 #define SLOW_KILL_ROUND_PAUSE (50 * MILLISECOND)
 #define EXIT_USAGE 64
 #define EXIT_LOCKED 75
+#define EXIT_SETTINGS 78
 
 int64_t boottime(void) {
     struct timespec time;
@@ -69,6 +70,7 @@ void enforce(struct guard *guard) {
         }
     }
     postgres_settle(guard);
+    if (!watchdog_tend(guard)) fence(guard, "watchdog");
     socket_answer_kills(guard);
 }
 
@@ -80,6 +82,7 @@ static void set_timer(struct guard *guard) {
     if (guard->lease.epoch != 0) NOT_AFTER(guard->lease.deadline);
     if (postgres->pid != 0 && guard->lease.epoch == 0) NOT_AFTER(now + STANDBY_POLL);
     if (postgres->ending == ENDING_STOP) NOT_AFTER(postgres->stop_at);
+    if (guard->watchdog.fd >= 0) NOT_AFTER(now + WATCHDOG_PAUSE);
     bool killing = postgres->ending == ENDING_KILL || (postgres->pid != 0 && postgres->reaped);
     bool slowly = postgres->kill_rounds > QUICK_KILL_ROUNDS;
     if (killing) NOT_AFTER(now + (slowly ? SLOW_KILL_ROUND_PAUSE : KILL_ROUND_PAUSE));
@@ -156,6 +159,7 @@ static void set_up(struct guard *guard) {
     int fd = open(lock, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) say(3, "%s: %s", lock, strerror(errno)), exit(1);
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) say(3, "%s: another guard runs", lock), exit(EXIT_LOCKED);
+    if (!watchdog_check(&guard->options)) exit(EXIT_SETTINGS);
     int ignored[] = {SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE};
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) signal(ignored[i], SIG_IGN);
     sigset_t taken;
@@ -174,7 +178,8 @@ static void set_up(struct guard *guard) {
 
 static void usage(void) {
     fputs("usage: matriarch-guard --runtime-directory DIR --data-directory DIR --postgres PROGRAM\n"
-          "                       [--log FILE] [--stop-bound SECONDS] [--socket-mode OCTAL]\n", stderr);
+          "                       [--log FILE] [--stop-bound SECONDS] [--socket-mode OCTAL]\n"
+          "                       [--watchdog DEVICE --watchdog-timeout SECONDS]\n", stderr);
     exit(EXIT_USAGE);
 }
 
@@ -182,7 +187,8 @@ static struct options read_options(int count, char **arguments) {
     static const struct option known[] = {
         {"runtime-directory", required_argument, NULL, 'r'}, {"data-directory", required_argument, NULL, 'd'},
         {"postgres", required_argument, NULL, 'p'}, {"log", required_argument, NULL, 'l'},
-        {"stop-bound", required_argument, NULL, 's'}, {"socket-mode", required_argument, NULL, 'm'}, {0}};
+        {"stop-bound", required_argument, NULL, 's'}, {"socket-mode", required_argument, NULL, 'm'},
+        {"watchdog", required_argument, NULL, 'w'}, {"watchdog-timeout", required_argument, NULL, 't'}, {0}};
     struct options options = {.stop_bound = 60 * SECOND, .socket_mode = 0600};
     for (int option; (option = getopt_long(count, arguments, "", known, NULL)) != -1;) {
         char *end = "";
@@ -193,23 +199,26 @@ static struct options read_options(int count, char **arguments) {
             case 'l': options.log_file = optarg; break;
             case 's': options.stop_bound = strtol(optarg, &end, 10) * SECOND; break;
             case 'm': options.socket_mode = (mode_t)strtoul(optarg, &end, 8); break;
+            case 'w': options.watchdog = optarg; break;
+            case 't': options.watchdog_timeout = strtol(optarg, &end, 10) * SECOND; break;
             default: usage();
         }
         if (*end != 0 || options.stop_bound <= 0 || options.stop_bound > 3600 * SECOND) usage();
     }
     const char *paths[] = {options.runtime_directory, options.data_directory, options.postgres};
     for (int i = 0; i < 3; i++) if (paths[i] == NULL || paths[i][0] != '/') usage();
-    if (optind != count) usage();
+    if (optind != count || (options.watchdog != NULL && options.watchdog_timeout <= 0)) usage();
     return options;
 }
 
 int main(int count, char **arguments) {
-    struct guard guard = {.options = read_options(count, arguments)};
+    struct guard guard = {.options = read_options(count, arguments), .watchdog.fd = -1};
     set_up(&guard);
     while (!guard.terminating || guard.postgres.pid != 0) {
         enforce(&guard);
         set_timer(&guard);
         turn(&guard);
     }
+    watchdog_tend(&guard);
     return 0;
 }

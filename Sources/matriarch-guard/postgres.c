@@ -163,6 +163,11 @@ refusal postgres_start(struct guard *guard, bool standby, char **fields, int cou
     refusal why = lock_data_directory(guard);
     if (why != NULL) return why;
     forget_old_number(guard);
+    why = guard->lease.epoch == 0 ? NULL : watchdog_open(guard, guard->lease.deadline);
+    if (why != NULL) {
+        close(postgres->lock_fd);
+        return why;
+    }
     char path[PATH_MAX];
     data_path(guard, "standby.signal", path);
     int signal_fd = standby ? open(path, O_RDONLY | O_CLOEXEC) : -1;

@@ -140,7 +140,11 @@ static refusal command(struct guard *guard, const char *word, char *rest) {
     if (strcmp(word, "arm") != 0) return "malformed unknown command";
     if (guard->terminating) return "terminating the guard is about to end";
     if (guard->postgres.ending == ENDING_KILL) return "killing Postgres is being killed";
-    return lease_arm(&guard->lease, epoch, (int64_t)deadline, boottime());
+    struct lease lease = guard->lease;
+    refusal why = lease_arm(&lease, epoch, (int64_t)deadline, boottime());
+    if (why == NULL && guard->postgres.pid != 0) why = watchdog_open(guard, lease.deadline);
+    if (why == NULL) guard->lease = lease;
+    return why;
 }
 
 void socket_receive(struct guard *guard, struct connection *connection) {

@@ -117,4 +117,12 @@ import Testing
         let why: String? = mode == .quorum || mode == .quorumStrict ? "an old release" : nil
         #expect(stage.node?.unpromotable == why)
     }
+
+    @Test(arguments: [0, 1]) func aMemberWhoseWatchdogNeedsALongerLeaseIsNotPromoted(_ lack: Int) throws {
+        let stage = cluster { _ in }
+        var settings = try #require(stage.node?.settings)
+        settings.leastLease = try #require(stage.node?.document).lease + .seconds(lack)
+        stage.node?.reload(settings)
+        #expect((stage.node?.unpromotable ?? "").contains("watchdog_device") == (lack > 0))
+    }
 }

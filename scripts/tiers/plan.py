@@ -61,6 +61,7 @@ SETUP = [
         share=1,
         optional=True,
     ),
+    Stage("QEMU", "scripts/qemu", after=("tools",), share=1, needs_root=True),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -236,7 +237,11 @@ upgrade = Stage(
     after=(*ALL_BUILT, "fetch 18"),
 )
 package = Stage(
-    "package", tests=("^PackageTests",), after=(*ALL_BUILT, "Debian image"), share=3
+    "package",
+    tests=("^PackageTests",),
+    without=tagged("watchdog"),
+    after=(*ALL_BUILT, "Debian image"),
+    share=3,
 )
 
 TEST = [
@@ -275,6 +280,12 @@ def whole_major(major: int) -> list[Stage]:
 
 LONG = {
     "package": [replace(package, after=(*package.after, "fetch 18"))],
+    # An emulated machine has no processor time to spare.
+    "watchdog": [
+        Stage(
+            "watchdog", tests=tagged("watchdog"), after=(*ALL_BUILT, "QEMU"), alone=True
+        )
+    ],
     "clusters": [
         regions,
         slow_clusters,

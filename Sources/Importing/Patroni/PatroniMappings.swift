@@ -19,7 +19,7 @@ enum PatroniMappings {
         KeyMapping(.noCounterpart, "log", "The agent logs to the journal, or to standard error."),
         KeyMapping(
             .noCounterpart, "watchdog",
-            "No watchdog device is used. A guard process stops a primary whose lease ends."),
+            "A guard process stops a primary whose lease ends. Set watchdog_device to cover the guard too."),
         KeyMapping(
             .attention, "citus", "Matriarch does not tell a Citus coordinator of a worker's failover."),
         KeyMapping(.needless, "bootstrap.dcs", "The live settings were read in its place."),

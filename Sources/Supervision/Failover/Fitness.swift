@@ -157,9 +157,12 @@ extension Node {
     }
 
     /// Why a Postgres that runs well must not be promoted: its settings, replay that is paused or delayed on
-    /// purpose, or its version.
+    /// purpose, its version, or the watchdog.
     var postgresRefusal: String? {
         if let why = postgres.report?.unpromotable { return why }
+        if let least = settings.leastLease, let lease = document?.lease, lease < least {
+            return "its watchdog_device needs a lease_duration of at least \(least.components.seconds)s"
+        }
         return document?.durability.isQuorum == true ? settings.unfitForQuorum : nil
     }
 }

@@ -37,6 +37,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var postgresMajor: Int?
     /// Why the installed Postgres must not lead in a quorum mode; nil when it may.
     public var unfitForQuorum: String?
+    /// With a shorter lease the guard can't keep its watchdog fed; nil without one.
+    public var leastLease: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
     /// Used only to bootstrap a cluster, like the next four.

@@ -13,11 +13,13 @@ struct SettingsProposal: Codable {
     var isQuorum: Bool
     /// Nil from an agent of release 0.2.
     var tls: TLSTrial?
+    var leaseMilliseconds: Int64?
 
     init(_ change: SettingsChange, security: Security? = nil) {
         tls = TLSTrial(wanted: change.tls, rules: security?.access?.rules)
         settings = change.set
         reset = change.reset
+        leaseMilliseconds = change.leaseMilliseconds
         isQuorum = change.mode.map { $0 != .off } ?? false
     }
 }
@@ -84,6 +86,13 @@ final class SettingsHandler {
     /// Tests whether this node's Postgres accepts the settings, on a worker thread, since Postgres may hang.
     private func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTrial) -> Void) {
         guard node.configuration.nodeKind == .data else { return done(SettingsTrial()) }
+        if let lease = proposal.leaseMilliseconds,
+            let refusal = node.configuration.refusal(ofLease: .milliseconds(lease))
+        {
+            var trial = SettingsTrial()
+            trial.refusal = refusal
+            return done(trial)
+        }
         let instance = node.configuration.postgresInstance
         BackgroundJob("settings", on: loop).run {
             instance.trial(

@@ -84,8 +84,8 @@ final class GuardKeeper {
         refresh(then)
     }
 
-    /// Disconnects and ends the guard, so that the next one starts by its unit as it is then. Postgres must be
-    /// stopped by now.
+    /// Disconnects and ends the guard, so that the next one starts by its unit as it is then. Postgres
+    /// must be stopped by now.
     func leave() {
         isLeaving = true
         if let pid = link?.guardProcess { Glibc.kill(pid, SIGTERM) }
@@ -116,6 +116,10 @@ final class GuardKeeper {
     /// that no Postgres runs is passed on only when no orphan is left.
     private func welcome(_ result: Result<GuardAnswer, GuardFailure>, on opened: GuardLink) {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
+            if opened.guardProcess.map(sidecar.hasOtherSettings) == true {
+                Log.warning(
+                    "the guard keeps its earlier settings, such as the watchdog's, until the node restarts")
+            }
             return takeWelcome(result)
         }
         if renew(opened) { return }
@@ -130,11 +134,16 @@ final class GuardKeeper {
         if case .success = result { exchange(&afterWelcome, with: nil)?() }
     }
 
+    private var sidecar: Sidecar {
+        Sidecar(
+            program: "matriarch-guard", arguments: program.arguments,
+            absent: program.watchdog == nil ? ["--watchdog"] : [])
+    }
+
     /// Ends a guard that runs no Postgres if its binary or its settings are outdated. systemd or `startGuard`
     /// starts the next one.
     private func renew(_ opened: GuardLink) -> Bool {
         guard !isRenewed, let process = opened.guardProcess else { return false }
-        let sidecar = Sidecar(program: "matriarch-guard", arguments: program.arguments)
         let isOld = ProcessTable.program(process)?.isReplaced == true
         guard isOld || sidecar.hasOtherSettings(process) else { return false }
         isRenewed = true

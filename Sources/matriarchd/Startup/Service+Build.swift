@@ -16,6 +16,7 @@ extension Service {
         var settings = try configuration.nodeSettings()
         let loaded = try directory.load(member: settings.member.id)
         for notice in loaded.notices { Log.warning(notice) }
+        try configuration.checkLease(in: loaded.durable)
         var instance = configuration.postgresInstance
         // A witness runs no Postgres and needs none.
         if configuration.nodeKind == .data {

@@ -71,9 +71,13 @@ extension Configuration {
     var postgresProgram: String { postgresInstance.binDirectory + "/postgres" }
 
     func guardProgram() throws -> GuardProgram {
-        GuardProgram(
+        var program = GuardProgram(
             executable: try Sidecar.path(of: "matriarch-guard"), runtimeDirectory: runtimeDirectory,
             dataDirectory: dataDirectory, postgres: postgresProgram)
+        if let watchdogDevice, nodeKind == .data {
+            program.watchdog = (watchdogDevice, watchdogTimeout.components.seconds)
+        }
+        return program
     }
 
     /// Nil on a released node.

@@ -45,6 +45,14 @@ extension Configuration {
         if let obstacle = obstacleToBootstrap, stateSlots.isEmpty { throw StartError("\(obstacle)") }
     }
 
+    /// Checks that the watchdog fits the lease: the cluster's, or else the setting's.
+    func checkLease(in state: DurableState?) throws(StartError) {
+        let document = state?.hard.committed?.document
+        guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
+        let remedy = ". Take watchdog_device out until `matriarch config set` has changed the cluster's lease"
+        throw StartError(refusal + (document == nil ? "" : remedy))
+    }
+
     /// For --check-config: the problems that would stop the start although every setting is valid. Nothing is
     /// created.
     ///
@@ -58,7 +66,6 @@ extension Configuration {
             if nodeKind == .data {
                 if isRoot {
                     try postgresInstance.checkPrograms()
-                    try postgresInstance.checkVersion()
                     try postgresInstance.checkDataDirectoryPath()
                     try postgresInstance.checkWALDirectory()
                 } else {
@@ -68,7 +75,13 @@ extension Configuration {
         } catch {
             problems.append(error.description)
         }
-        if !isRoot, let problem = stateProblem() { problems.append(problem) }
+        do throws(StartError) {
+            if isRoot {
+                try checkLease(in: try? storedState())
+            } else {
+                try checkLease(in: try storedState())
+            }
+        } catch { problems.append("\(error)") }
         do { try checkBootstrap() } catch { problems.append("\(error)") }
         let user = AgentUser(of: self)
         let unreadable = user.findings.map { "\($0.text): \($0.remedy ?? "")" }
@@ -80,18 +93,25 @@ extension Configuration {
         return problems
     }
 
-    /// Why the state that is there would stop the start: another version may have written it.
-    private func stateProblem() -> String? {
-        let state = "the state in \(stateDirectory)"
+    /// - Throws: why the state that is there would stop the start: another version may have written it.
+    private func storedState() throws(StartError) -> DurableState? {
+        let name = "the state in \(stateDirectory)"
         var file = TwoSlotFile(directory: stateDirectory)
+        let state: DurableState
         do {
             switch try file.load() {
             case .empty: return nil
-            case .corrupt(let damage): return "\(state) can't be read: \(damage)"
+            case .corrupt(let damage): throw StartError("\(name) can't be read: \(damage)")
             case .loaded(let bytes, _, _):
-                let owner = try JSONDecoder().decode(DurableState.self, from: Data(bytes)).member.name
-                return owner == nodeName ? nil : "\(state) belongs to node_name = '\(owner)'"
+                state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
             }
-        } catch { return "\(state) can't be read by matriarchd \(Release.version): \(error)" }
+        } catch {
+            throw error as? StartError
+                ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(error)")
+        }
+        guard state.member.name == nodeName else {
+            throw StartError("\(name) belongs to node_name = '\(state.member.name)'")
+        }
+        return state
     }
 }
