@@ -6,7 +6,7 @@ TIERS := /usr/bin/python3 -B scripts/tiers
 SEEDS ?= 1..1000
 AGAINST ?= $(shell cd scripts/tiers && /usr/bin/python3 -B -c 'import plan; print(plan.RELEASE)')
 
-.PHONY: help deps postgres build demo-programs deb reproducible demo demo-regions check test test-long lint simulate \
+.PHONY: help deps postgres build demo-programs deb rpm reproducible demo demo-regions check test test-long lint simulate \
 	nemesis soak jepsen fuzz sanitize versions same mutants bench compare docs clean
 
 help:                ## this list
@@ -25,9 +25,15 @@ build: deps          ## all programs, as they are shipped, into .build/release
 demo-programs: postgres
 	@MATRIARCH_DEMO=1 scripts/build
 
-deb: build           ## a package for Debian 12; the same commit gives the same bytes
-	@rm -f matriarch_*.deb
-	@packaging/debian/build $(BIN)
+deb: build           ## the packages for Debian 12 and 13; the same commit gives the same bytes
+	@rm -f matriarch_*.deb matriarch-nemesis_*.deb
+	@packaging/debian/build $(BIN) . matriarch
+	@packaging/debian/build $(BIN) . matriarch-nemesis
+
+rpm: build           ## a package for EL9
+	@scripts/dependencies rpm
+	@rm -f matriarch-*.rpm
+	@packaging/rpm/build $(BIN)
 
 reproducible: build  ## the package has the bytes of one built in another clone of the same commit, OTHER=DIRECTORY
 	$(MAKE) -C $(OTHER) build
@@ -47,7 +53,7 @@ check: postgres      ## lint and the suites that need no cluster; ONLY=word narr
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
 	@$(TIERS) test --only '$(ONLY)'
 
-test-long: postgres  ## all other tests; PART=clusters, clients, backups, moving, upgrade, package, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
+test-long: postgres  ## all other tests; PART=clusters, clients, backups, moving, upgrade, package, debian13, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
 
 lint:                ## formatting, as .swift-format says, of the files that have changed since it last passed

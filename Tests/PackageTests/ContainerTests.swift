@@ -20,7 +20,7 @@ struct ContainerTests {
         for name in ["Dockerfile", "start"] {
             try Tool.run(["install", "-D", "-t", "\(context)/packaging/docker", "\(Manual.docker)/\(name)"])
         }
-        _ = try ThreeMachines.package(into: context)
+        _ = try SystemdCluster.package(into: context)
         // As another container left it on the volume.
         try SourceTree.write("first\n", to: claim.directory + "/room/changes/data/node_name")
         let variables = try variables(port, claim)
@@ -92,7 +92,7 @@ struct ContainerTests {
     private func start(
         _ context: String, _ port: Network.Port, _ claim: Claim, _ variables: [String]
     ) throws -> ChildProcess {
-        let image = try #require(ThreeMachines.image).get()
+        let image = try #require(SystemdCluster.image).get()
         let log = open(claim.directory + "/log", O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
         defer { close(log) }
         let script = "\(SourceTree.directory(of: #filePath))/container.sh"

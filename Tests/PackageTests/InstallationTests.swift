@@ -11,7 +11,7 @@ import Testing
     "The package on three machines with systemd", .serialized, .requiresRoot, .requiresMachines,
     .requiresPrograms("matriarchd", "matriarch", "matriarch-guard", "matriarch-proxy"))
 struct InstallationTests {
-    private func cluster() throws -> ThreeMachines { try ThreeMachines.shared() }
+    private func cluster() throws -> SystemdCluster { try SystemdCluster.shared() }
 
     /// The numbers of processes that an event must leave alone.
     private struct Lives: Equatable {
@@ -54,7 +54,7 @@ struct InstallationTests {
         }
         try cluster.waitUntilWhole()
         for block in try Manual.blocks("install", "Passwords") {
-            try first.type("echo 'select 1' | \(block)")
+            #expect(try first.type("echo 'select 6 * 7' | \(block)").contains("42"))
         }
     }
 
@@ -291,7 +291,8 @@ struct InstallationTests {
     func upgrade() throws {
         let cluster = try cluster()
         let primary = try cluster.primary()
-        let bench = "/usr/lib/postgresql/15/bin/pgbench -h localhost -p 5432 -U postgres"
+        let bench =
+            "/usr/lib/postgresql/\(SystemdCluster.postgres)/bin/pgbench -h localhost -p 5432 -U postgres"
         let password = "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password)"
         try primary.type("\(password) \(bench) -i -q postgres")
         try primary.type(
@@ -320,7 +321,8 @@ struct InstallationTests {
         #expect(try primary.attempt("systemctl is-active load").output == "active\n")
         let complaints = try primary.attempt("journalctl -u load | grep -i -e error -e aborted -e fatal")
         #expect(complaints.output == "")
-        try primary.type("systemctl stop load")
+        // Debian's PostgreSQL may give these tables a column option that the older 18 of conda-forge lacks.
+        try primary.type("systemctl stop load; \(password) \(bench) -i -I d postgres")
     }
 
     @Test("A restart of the node brings in the new guard; a stop ends all in order")
@@ -396,7 +398,7 @@ struct InstallationTests {
             try cluster().machines.first { try $0.attempt("test -e /etc/matriarch").status != 0 })
         try machine.type(
             """
-            pg_createcluster 15 main --start
+            pg_createcluster \(SystemdCluster.postgres) main --start
             runuser -u postgres -- psql -c 'create table treasure as select 42 as number'
             apt install ./matriarch_*.deb
             matriarch secret create --output /etc/matriarch/cluster.secret
@@ -427,9 +429,8 @@ struct InstallationTests {
         }
         #expect(try machine.attempt("systemctl --failed --no-legend 'matriarch*'").output == "")
         let data = "/var/lib/matriarch/postgres"
-        try machine.type(
-            "cd / && runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D \(data) -l \(data).log start"
-        )
+        let program = "/usr/lib/postgresql/\(SystemdCluster.postgres)/bin/pg_ctl"
+        try machine.type("cd / && runuser -u postgres -- \(program) -D \(data) -l \(data).log start")
         waitUntilServed("by a plain Postgres")
         let postmaster = try machine.type("head -1 \(data)/postmaster.pid")
         #expect(try machine.attempt("systemctl start matriarchd").status != 0)
@@ -438,14 +439,14 @@ struct InstallationTests {
         try machine.type("matriarch adopt --stop \(data) && systemctl start matriarchd")
         waitUntilServed("through our port again")
         try machine.type("matriarch status --check")
-        try ThreeMachines.clear()
+        try SystemdCluster.clear()
     }
 }
 
 extension Trait where Self == ConditionTrait {
     static var requiresMachines: Self {
         .enabled(
-            if: ThreeMachines.areThere,
+            if: SystemdCluster.areThere,
             "needs debootstrap, a cgroup2 that root may write to and, the first time, a Debian mirror")
     }
 }

@@ -29,10 +29,17 @@ struct PackageFileTests {
         #expect(verdict.status == 0, "\(verdict.error)")
     }
 
-    @Test("Its nemesis finds the installed programs and injects faults", .requiresRoot, .requiresPostgres)
+    @Test(
+        "The nemesis of its own package finds the installed programs and injects faults", .requiresRoot,
+        .requiresPostgres)
     func nemesis() throws {
         let room = try TemporaryDirectory("nemesis")
-        try Tool.run(["dpkg-deb", "-x", try ThreeMachines.package(into: room.path), room.file("root")])
+        for name in ["matriarch", "matriarch-nemesis"] {
+            #expect(!Files.exists(room.file("root/usr/libexec/matriarch/matriarch-nemesis")))
+            try Tool.run([
+                "dpkg-deb", "-x", try SystemdCluster.package(into: room.path, name: name), room.file("root"),
+            ])
+        }
         let script = """
             mount -t overlay -o lowerdir=root/usr:/usr overlay /usr
             exec /usr/libexec/matriarch/matriarch-nemesis --minutes 0.01 --seed 1 --only isolate
@@ -46,7 +53,7 @@ struct PackageFileTests {
     @Test("Packed twice it has the same bytes, and lintian finds no error")
     func bytes() throws {
         let directories = try (1...2).map { _ in try TemporaryDirectory("package") }
-        let packages = try directories.map { try ThreeMachines.package(into: $0.path) }
+        let packages = try directories.map { try SystemdCluster.package(into: $0.path) }
         #expect(try Tool.attempt(["cmp"] + packages).status == 0)
         // lintian leaves a file in its TMPDIR.
         let verdict = try Tool.attempt(

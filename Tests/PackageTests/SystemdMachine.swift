@@ -11,7 +11,7 @@ final class SystemdMachine {
     let name: String
     let address: String
     private let image: String
-    private let port: Network.Port
+    let port: Network.Port
     private let room: String
     private let cgroup: String
     private var process: ChildProcess?
@@ -65,6 +65,18 @@ final class SystemdMachine {
         removeCgroups()
     }
 
+    /// Switches it on again if it has ended by itself, as at a reboot.
+    ///
+    /// - Returns: whether it had.
+    @discardableResult
+    func bootIfOff() throws -> Bool {
+        guard process?.wait(until: BootClock.now()) != nil else { return false }
+        process = nil
+        try pullPlug()
+        try boot()
+        return true
+    }
+
     /// Only empty ones can be removed, the innermost first.
     private func removeCgroups() {
         _ = try? Tool.attempt(["find", cgroup, "-depth", "-type", "d", "-exec", "rmdir", "{}", ";"])
@@ -111,6 +123,14 @@ final class SystemdMachine {
     func take(directory: String) throws {
         let root = "/proc/\(try SystemdMachine.firstProcess(below: process))/root"
         try Tool.run(["cp", "-a", "--parents", directory, root], within: .seconds(300))
+    }
+
+    /// Waits until a script succeeds.
+    func waitFor(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) {
+        waitUntil(
+            "\(name)# \(script)", within: .seconds(120), every: .milliseconds(300),
+            sourceLocation: sourceLocation
+        ) { (try? attempt(script).status) == 0 }
     }
 
     /// A property of a unit, such as `MainPID`.

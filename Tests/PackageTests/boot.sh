@@ -10,6 +10,8 @@ exec unshare --mount --pid --fork --kill-child --uts --ipc --cgroup bash -euc '
 . "$here/root.sh"
 mount --bind proc/sys proc/sys
 mount -o remount,bind,ro proc/sys
+cat proc/sys/kernel/random/uuid > run/boot_id
+mount --bind run/boot_id proc/sys/kernel/random/boot_id
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 # All machines share this directory, as they would by NFS.
 mkdir -p "$room/../backups" var/backups/matriarch

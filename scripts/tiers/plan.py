@@ -72,6 +72,14 @@ SETUP = [
         needs_root=True,
         optional=True,
     ),
+    Stage(
+        "Debian 13 image",
+        "Tests/PackageTests/image.sh /var/cache/matriarch-test 13",
+        after=("tools",),
+        share=1,
+        needs_root=True,
+        optional=True,
+    ),
     *(
         Stage(f"fetch {major}", f"scripts/postgres {major}", share=1, optional=True)
         for major in OTHER_MAJORS
@@ -280,6 +288,15 @@ def whole_major(major: int) -> list[Stage]:
 
 LONG = {
     "package": [replace(package, after=(*package.after, "fetch 18"))],
+    "debian13": [
+        replace(
+            package,
+            name="package on 13",
+            tests=("^PackageTests.(Installation|Administration)",),
+            after=(*ALL_BUILT, "Debian 13 image", "fetch 18"),
+            variables={"DEBIAN_RELEASE": "13"},
+        )
+    ],
     # An emulated machine has no processor time to spare.
     "watchdog": [
         Stage(

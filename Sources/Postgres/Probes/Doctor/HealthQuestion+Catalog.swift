@@ -120,7 +120,7 @@ extension HealthQuestion {
     // MARK: inside each database
 
     static let ofEachDatabase =
-        unlogged + [loginTriggers, missingExtensions, collations, weakFunctions, repmgr]
+        unlogged + [loginTriggers, missingExtensions] + collationsInDatabase() + [weakFunctions, repmgr]
 
     /// What any change of the primary resets.
     static let unlogged = [unloggedTables, unloggedSequences]
@@ -152,7 +152,7 @@ extension HealthQuestion {
             having count(*) > 0
             """)
 
-    private static let someNames = """
+    static let someNames = """
         array_to_string((array_agg(oid::regclass::text order by oid::regclass::text))[1:10], ', ')
             || case when count(*) > 10 then ' and ' || count(*) - 10 || ' more' else '' end
         """
@@ -190,22 +190,6 @@ extension HealthQuestion {
                        || 'and if only repmgr used them: drop database ' || quote_ident(current_database())
                        || case when extowner <> 10 then '; drop role ' || extowner::regrole else '' end
             from pg_extension where extname = 'repmgr' and \(onPrimary)
-            """)
-
-    /// This covers the collations in use. The collation of a whole database has a question of its own.
-    private static let collations = HealthQuestion(
-        subject: "collation", severity: .warning,
-        statement: """
-            select 'database ' || current_database() || ' was made with version ' || collversion
-                       || ' of collation ' || collname || ', this machine has '
-                       || pg_collation_actual_version(oid) || ': indexes on text may miss rows',
-                   'run the same OS release on all members; then reindex, and: alter collation '
-                       || oid::regcollation || ' refresh version'
-            from pg_collation
-            where case when oid in (select refobjid from pg_depend
-                                    where refclassid = 'pg_collation'::regclass)
-                       then collversion <> pg_collation_actual_version(oid) end
-            order by collname limit 20
             """)
 
     private static let weakFunctions = HealthQuestion(

@@ -11,7 +11,8 @@ struct HealthQuestion {
 
     /// The questions about the whole server.
     static let all =
-        [archiving, prepared, wraparound, collation, checksums, slots, formerSlots, replay] + unreplicated
+        [archiving, prepared, wraparound, databaseCollations, checksums, slots, formerSlots, replay]
+        + unreplicated
         + logins
 
     static func findings(
@@ -53,19 +54,6 @@ struct HealthQuestion {
                        || ' million transactions old; at 2100 million wraparound protection stops writes',
                    'vacuumdb --freeze ' || quote_ident(datname)
             from pg_database where age(datfrozenxid) > 1000000000 order by datname
-            """)
-
-    private static let collation = HealthQuestion(
-        subject: "collation", severity: .warning, needs: .databaseCollationVersions,
-        statement: """
-            select 'database ' || datname || ' was made with version ' || datcollversion
-                       || ' of its collation, this machine has ' || pg_database_collation_actual_version(oid)
-                       || ': indexes on text may miss rows',
-                   'run the same OS release on all members; then on the primary: '
-                       || 'reindex database ' || quote_ident(datname) || '; alter database '
-                       || quote_ident(datname) || ' refresh collation version'
-            from pg_database where datcollversion <> pg_database_collation_actual_version(oid)
-            order by datname
             """)
 
     private static let checksums = HealthQuestion(

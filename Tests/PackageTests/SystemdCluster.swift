@@ -6,21 +6,25 @@ import Testing
 
 @testable import Lab
 
-/// Three machines with a switch between them, and packages to install there.
-final class ThreeMachines {
+/// Machines with a switch between them, and packages to install there.
+final class SystemdCluster {
     let machines: [SystemdMachine]
-    private let claim: Claim
+    let claim: Claim
+
+    /// The release of Debian, and the major version of its PostgreSQL.
+    static let debian = ChildProcess.ownEnvironment["DEBIAN_RELEASE"] ?? "12"
+    static let postgres = debian == "12" ? 15 : 17
 
     /// The machines that the tests of this process share: what one leaves is what the next finds.
-    nonisolated(unsafe) private static var present: ThreeMachines?
+    nonisolated(unsafe) private static var present: SystemdCluster?
 
-    static func shared() throws -> ThreeMachines {
+    static func shared() throws -> SystemdCluster {
         if let present { return present }
-        let made = try ThreeMachines()
+        let made = try SystemdCluster(3)
         present = made
         // For a run that ends before the last test does it.
         atexit {
-            do { try ThreeMachines.clear() } catch { print("the machines could not be cleared: \(error)") }
+            do { try SystemdCluster.clear() } catch { print("the machines could not be cleared: \(error)") }
         }
         return made
     }
@@ -28,8 +32,19 @@ final class ThreeMachines {
     static func clear() throws {
         guard let machines = present else { return }
         present = nil
-        for machine in machines.machines { try machine.pullPlug() }
-        try Registry.release(machines.claim)
+        try machines.clear()
+    }
+
+    /// Runs `body` on bare machines of its own.
+    static func with(_ count: Int, _ body: (SystemdCluster) throws -> Void) throws {
+        let cluster = try SystemdCluster(count)
+        defer { #expect(throws: Never.self) { try cluster.clear() } }
+        try body(cluster)
+    }
+
+    private func clear() throws {
+        for machine in machines { try machine.pullPlug() }
+        try Registry.release(claim)
     }
 
     /// Where the files of a bare machine are, or why they can't be made; nil where no such machine could run.
@@ -37,7 +52,7 @@ final class ThreeMachines {
         guard Machine.isRoot, (try? SystemdMachine.cgroups()) != nil else { return nil }
         let script = "\(SourceTree.directory(of: #filePath))/image.sh"
         do {
-            let made = try Tool.run([script, "/var/cache/matriarch-test"], within: .seconds(600))
+            let made = try Tool.run([script, "/var/cache/matriarch-test", debian], within: .seconds(600))
             return .success(made.filter { $0 != "\n" })
         } catch { return .failure(error) }
     }()
@@ -52,12 +67,12 @@ final class ThreeMachines {
         return false
     }()
 
-    private init() throws {
-        let image = try #require(ThreeMachines.image).get()
+    private init(_ count: Int) throws {
+        let image = try #require(SystemdCluster.image).get()
         let claim = try Registry.claim(Machine())
         self.claim = claim
         do {
-            let network = try Network(tag: claim.tag, nodes: 3)
+            let network = try Network(tag: claim.tag, nodes: count)
             machines = try network.ports.enumerated().map { index, port in
                 try SystemdMachine("pg\(index + 1)", image: image, port: port, claim: claim)
             }
@@ -76,19 +91,51 @@ final class ThreeMachines {
     ///
     /// - Parameter version: nil for that of the commit.
     func package(version: String? = nil) throws -> String {
-        try ThreeMachines.package(into: claim.directory, version: version)
+        try SystemdCluster.package(into: claim.directory, version: version)
     }
 
-    static func package(into directory: String, version: String? = nil) throws -> String {
+    /// - Parameter format: a directory of `packaging`.
+    static func package(
+        into directory: String, version: String? = nil, format: String = "debian", name: String = "matriarch"
+    ) throws -> String {
         let variables = version.map { ["VERSION": $0] } ?? [:]
         let outcome = try Tool.attempt(
-            ["\(SourceTree.root)/packaging/debian/build", BuiltPrograms.directory, directory],
+            ["\(SourceTree.root)/packaging/\(format)/build", BuiltPrograms.directory, directory, name],
             environment: variables, within: .seconds(600))
         if outcome.status != 0 { throw LabError("packing failed: \(outcome.error)") }
         return outcome.output.filter { $0 != "\n" }
     }
 
     // MARK: the cluster
+
+    /// Installs the package on all machines, and starts a cluster of them.
+    func install() throws {
+        let package = try package()
+        for machine in machines {
+            try machine.take(package)
+            try machine.type("apt install ./matriarch_*.deb", within: .seconds(300))
+        }
+        try start()
+    }
+
+    func start() throws {
+        let path = "/etc/matriarch/cluster.secret"
+        let secret = try machines[0].type("matriarch secret create --output secret > /dev/null; cat secret")
+        for machine in machines {
+            try machine.type(
+                """
+                install -o postgres -m 600 /dev/stdin \(path) <<'END'
+                \(secret)END
+                cat > /etc/matriarch/matriarch.conf <<'END'
+                peers = '\(machines.map(\.address).joined(separator: ", "))'
+                cluster_secret_file = '\(path)'
+                bootstrap_expect = \(machines.count)
+                END
+                systemctl enable --now matriarchd
+                """)
+        }
+        try waitUntilWhole(machines.count)
+    }
 
     private struct Report: Decodable {
         struct Member: Decodable {
