@@ -1,4 +1,4 @@
-# Everything that a developer does, a line each. Needs Debian 12 with Swift 6.3, git and make;
+# Everything that a developer does, a line each. Needs Debian 12 or 13 with Swift 6.3, git and make;
 # the Debian packages that are missing are installed on the way (scripts/dependencies).
 
 BIN   := .build/release

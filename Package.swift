@@ -174,7 +174,7 @@ let package = Package(
         tests("ClusterTests", ["Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
         tests(
             "PackageTests", ["Lab", "Platform", "TestSupport"],
-            exclude: ["boot.sh", "container.sh", "image.sh", "root.sh", "watchdog.sh"]),
+            exclude: ["boot.sh", "container.sh", "image.sh", "root.sh", "upgrades.sh", "watchdog.sh"]),
         tests(
             "ReleaseTests",
             [

@@ -83,9 +83,8 @@ struct AdministrationTests {
         }
     }
 
-    @Test("The RPM has the files of the Debian package, and is installed, upgraded and removed")
+    @Test("The RPM has the files of the Debian package, and is installed, upgraded and removed", .requiresTools("rpmbuild"))
     func rpm() throws {
-        try Tool.run([SourceTree.root + "/scripts/dependencies", "rpm"], within: .seconds(300))
         try SystemdCluster.with(1) { cluster in
             let (machine, room) = (cluster.machines[0], cluster.claim.directory)
             for version in ["98", "99"] {

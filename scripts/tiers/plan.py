@@ -62,6 +62,14 @@ SETUP = [
         optional=True,
     ),
     Stage("QEMU", "scripts/qemu", after=("tools",), share=1, needs_root=True),
+    Stage("rpm", "scripts/dependencies rpm", after=("tools",), share=1),
+    Stage(
+        "Debian upgrades",
+        "Tests/PackageTests/upgrades.sh $(Tests/PackageTests/image.sh /var/cache/matriarch-test)",
+        after=("Debian image",),
+        share=1,
+        needs_root=True,
+    ),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -247,7 +255,7 @@ upgrade = Stage(
 package = Stage(
     "package",
     tests=("^PackageTests",),
-    without=tagged("watchdog"),
+    without=tagged("watchdog", "debianUpgrade"),
     after=(*ALL_BUILT, "Debian image"),
     share=3,
 )
@@ -287,15 +295,23 @@ def whole_major(major: int) -> list[Stage]:
 
 
 LONG = {
-    "package": [replace(package, after=(*package.after, "fetch 18"))],
+    "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
     "debian13": [
         replace(
             package,
             name="package on 13",
             tests=("^PackageTests.(Installation|Administration)",),
-            after=(*ALL_BUILT, "Debian 13 image", "fetch 18"),
+            after=(*ALL_BUILT, "Debian 13 image", "fetch 18", "rpm"),
             variables={"DEBIAN_RELEASE": "13"},
-        )
+        ),
+        replace(
+            package,
+            name="from 12 to 13",
+            tests=tagged("debianUpgrade"),
+            without=(),
+            after=(*package.after, "Debian upgrades"),
+            minutes=30,
+        ),
     ],
     # An emulated machine has no processor time to spare.
     "watchdog": [
