@@ -174,7 +174,9 @@ let package = Package(
         tests("ClusterTests", ["Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
         tests(
             "PackageTests", ["Lab", "Platform", "TestSupport"],
-            exclude: ["boot.sh", "container.sh", "image.sh", "root.sh", "upgrades.sh", "watchdog.sh"]),
+            exclude: [
+                "boot.sh", "container.sh", "image.sh", "root.sh", "ssh.sh", "upgrades.sh", "watchdog.sh",
+            ]),
         tests(
             "ReleaseTests",
             [

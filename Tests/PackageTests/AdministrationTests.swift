@@ -18,8 +18,8 @@ struct AdministrationTests {
             try cluster.install()
             try machine.type(
                 """
-                mkdir /etc/systemd/system/matriarch-guard.service.d
-                printf '[Service]\\nLimitNOFILE=4321\\n' > /etc/systemd/system/matriarch-guard.service.d/files.conf
+                mkdir /etc/systemd/system/matriarch-guard.service.d && cd $_
+                printf '[Service]\\nLimitNOFILE=4321\\n' > files.conf
                 systemctl daemon-reload
                 systemctl restart matriarchd
                 """)
@@ -30,8 +30,8 @@ struct AdministrationTests {
             try machine.type(
                 """
                 matriarch release --yes
-                data=/var/lib/matriarch/postgres
-                cd / && runuser -u postgres -- /usr/lib/postgresql/\(Self.postgres)/bin/pg_ctl -D $data -l $data.log start
+                data=/var/lib/matriarch/postgres bin=/usr/lib/postgresql/\(Self.postgres)/bin
+                cd / && runuser -u postgres -- $bin/pg_ctl -D $data -l $data.log start
                 """)
             for verb in ["remove", "purge"] {
                 let told = try machine.type("apt \(verb) matriarch; apt autoremove", within: .seconds(300))
@@ -51,7 +51,8 @@ struct AdministrationTests {
             sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf
             matriarch access set rules 2>&1
             """)
-        #expect(told.contains("other matches no client") && !told.contains("app.example matches no"), "\(told)")
+        #expect(
+            told.contains("other matches no client") && !told.contains("app.example matches no"), "\(told)")
         #expect(try machine.attempt("matriarch doctor").output.contains("other matches no client"))
         #expect(try machine.attempt(login).error.contains("pg_hba.conf"))
         try machine.type("sed -i 's/10.77.0.200/\(machine.address)/' /etc/hosts")
@@ -70,11 +71,13 @@ struct AdministrationTests {
                 """
                 apt install ./matriarch_*.deb postgresql-\(Self.postgres)-cron
                 cd /
-                pg_createcluster \(Self.postgres) main -o shared_preload_libraries=pg_cron -o cron.host=/var/run/postgresql
+                pg_createcluster \(Self.postgres) main -o shared_preload_libraries=pg_cron \\
+                    -o cron.host=/var/run/postgresql
                 echo 'host all all localhost scram-sha-256' >> /etc/\(main)/pg_hba.conf
                 pg_ctlcluster \(Self.postgres) main start
                 \(psql) -c 'create extension pg_cron' -c 'create table runs (port text)' \\
-                    -c "select cron.schedule('* * * * *', 'insert into runs select current_setting(''port'')')"
+                    -c "select cron.schedule('* * * * *', 'insert into runs select ' ||
+                        'current_setting(''port'')')"
                 printf '%s\\n' "bootstrap_expect = 1" > /etc/matriarch/matriarch.conf
                 matriarch adopt --stop /var/lib/\(main)
                 systemctl start matriarchd
@@ -83,7 +86,9 @@ struct AdministrationTests {
         }
     }
 
-    @Test("The RPM has the files of the Debian package, and is installed, upgraded and removed", .requiresTools("rpmbuild"))
+    @Test(
+        "The RPM has the files of the Debian package, and is installed, upgraded and removed",
+        .requiresTools("rpmbuild"))
     func rpm() throws {
         try SystemdCluster.with(1) { cluster in
             let (machine, room) = (cluster.machines[0], cluster.claim.directory)
@@ -100,14 +105,18 @@ struct AdministrationTests {
                 """, within: .seconds(300))
             let missing = try machine.type(
                 """
-                dpkg-deb --fsys-tarfile matriarch_*.deb | tar t | grep -v '/$' | sed 's|^./lib|/usr/lib|; s|^[.]||' |
-                    grep -vxFf <(rpm -ql matriarch)
+                dpkg-deb --fsys-tarfile matriarch_*.deb | tar t | grep -v '/$' |
+                    sed 's|^./lib|/usr/lib|; s|^[.]||' | grep -vxFf <(rpm -ql matriarch)
                 """)
-            #expect(missing.split(separator: "\n").map { $0.split(separator: "/")[...2].joined(separator: "/") }.sorted()
-                == ["etc/needrestart/conf.d", "usr/share/doc", "usr/share/lintian"], "\(missing)")
+            #expect(
+                missing.split(separator: "\n").map { $0.split(separator: "/")[...2].joined(separator: "/") }
+                    .sorted()
+                    == ["etc/needrestart/conf.d", "usr/share/doc", "usr/share/lintian"], "\(missing)")
             #expect(try machine.type("rpm -q --requires matriarch").contains("libpq.so.5"))
             try cluster.start()
-            let (agent, before) = (try machine.property("MainPID", of: "matriarchd"), try machine.type("echo \(Self.postmaster)"))
+            let (agent, before) = (
+                try machine.property("MainPID", of: "matriarchd"), try machine.type("echo \(Self.postmaster)")
+            )
             try machine.type("rpm --upgrade --nodeps matriarch-99-*.rpm")
             #expect(try machine.type("readlink /proc/\(agent)/exe") == "/usr/bin/matriarchd\n")
             try cluster.waitUntilWhole(1)
@@ -115,12 +124,15 @@ struct AdministrationTests {
 
             try machine.type("rpm --erase matriarch")
             machine.waitFor("! pgrep -u postgres")
-            try machine.type("test -s /var/lib/matriarch/postgres/PG_VERSION; grep peers /etc/matriarch/*.rpmsave")
+            try machine.type(
+                "test -s /var/lib/matriarch/postgres/PG_VERSION; grep peers /etc/matriarch/*.rpmsave")
             try machine.type("test ! -e /usr/bin/matriarchd; test ! -e /usr/libexec/matriarch")
         }
     }
 
-    @Test("apt finds all packages that building and testing need", arguments: ["clients", "drivers", "rivals", "qemu", "rpm"])
+    @Test(
+        "apt finds all packages that building and testing need",
+        arguments: ["clients", "drivers", "rivals", "qemu", "rpm", "ansible"])
     func dependencies(_ part: String) throws {
         try SystemdCluster.with(1) { cluster in
             let machine = cluster.machines[0]

@@ -17,6 +17,7 @@ enum Manual {
             "Set backups up", "Take and list backups", "Point-in-time recovery", "Restore the whole cluster",
             "Test a restore",
         ],
+        "ansible": ["Set a cluster up", "Patch the cluster"],
         "parameters": ["Set a parameter on all members"],
         "readiness": ["Readiness"],
         "services": ["Changing settings"],
@@ -30,14 +31,17 @@ enum Manual {
 
     static let docker = SourceTree.root + "/packaging/docker"
 
-    /// What is to be typed below a heading, block by block. Addresses are those of the test's machines.
+    /// What is to be typed below a heading, block by block. Addresses and paths are the test machines'.
     static func blocks(_ page: String, _ heading: String) throws -> [String] {
         try #require(typed[page]?.contains(heading) == true, "enter \(page), '\(heading)' in Manual.typed")
         let found = try ManualPage("docs/operate/\(page).md").blocks.filter {
             $0.heading == heading && $0.excuse == nil
         }
         try #require(!found.isEmpty, "\(page).md has no block below '\(heading)'")
-        return found.map { $0.text.replacing("10.0.0.", with: "10.77.0.") }
+        return found.map {
+            $0.text.replacing("10.0.0.", with: "10.77.0.").replacing(
+                "/15/", with: "/\(SystemdCluster.postgres)/")
+        }
     }
 }
 

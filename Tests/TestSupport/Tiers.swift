@@ -29,6 +29,8 @@ extension Tag {
     @Tag public static var manyMembers: Self
     /// `PART=crowd`, on disk.
     @Tag public static var manyObjects: Self
+    /// `PART=ansible`.
+    @Tag public static var ansible: Self
     /// `PART=debian13`.
     @Tag public static var debianUpgrade: Self
     /// `PART=watchdog`, in QEMU.

@@ -70,6 +70,7 @@ SETUP = [
         share=1,
         needs_root=True,
     ),
+    Stage("Ansible", "scripts/dependencies ansible", after=("tools",), share=1),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -255,7 +256,7 @@ upgrade = Stage(
 package = Stage(
     "package",
     tests=("^PackageTests",),
-    without=tagged("watchdog", "debianUpgrade"),
+    without=tagged("watchdog", "debianUpgrade", "ansible"),
     after=(*ALL_BUILT, "Debian image"),
     share=3,
 )
@@ -296,6 +297,16 @@ def whole_major(major: int) -> list[Stage]:
 
 LONG = {
     "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
+    "ansible": [
+        replace(
+            package,
+            name="ansible",
+            tests=tagged("ansible"),
+            without=(),
+            after=(*package.after, "Ansible"),
+            minutes=30,
+        )
+    ],
     "debian13": [
         replace(
             package,

@@ -1,0 +1,138 @@
+import Glibc
+import Platform
+import TestSupport
+import Testing
+
+@testable import Lab
+
+@Suite(
+    "The Ansible role", .tags(.ansible), .serialized, .requiresRoot, .requiresMachines,
+    .requiresTools("ansible-playbook", "ansible-lint"),
+    .requiresPrograms("matriarchd", "matriarch", "matriarch-guard", "matriarch-proxy"))
+struct AnsibleTests {
+    @Test("ansible-lint finds nothing") func lint() throws {
+        let room = try TemporaryDirectory("ansible")
+        try Tool.run(["cp", "-r", SourceTree.root + "/packaging/ansible", room.path])
+        let verdict = try Tool.attempt(
+            ["ansible-lint", "--offline", "--strict"], environment: ["HOME": room.path, "TMPDIR": room.path],
+            directory: room.file("ansible"), within: .seconds(300))
+        #expect(verdict.status == 0, "\(verdict.output)\(verdict.error)")
+    }
+
+    @Test(
+        "From bare machines to a cluster; nothing changes again; a fourth joins; all are patched under load")
+    func life() throws {
+        try SystemdCluster.with(4) { cluster in
+            let (room, first) = (cluster.claim.directory, cluster.machines[0])
+            let blocks = try Manual.blocks("ansible", "Set a cluster up")
+            try SourceTree.write(blocks[0], to: room + "/inventory")
+            try SourceTree.write(blocks[1], to: room + "/cluster-vars.yml")
+            try Files.replaceLink(room + "/packaging", to: SourceTree.root + "/packaging")
+            let package = try cluster.package()
+            try play(blocks[2], on: cluster).expectSuccess()
+            try cluster.waitUntilWhole()
+            #expect(try first.type("matriarch access show").contains("hostssl"))
+            first.waitFor("matriarch backup list | grep -q full")
+            let again = try play(blocks[2], on: cluster)
+            #expect(
+                again.output.matches(of: #/changed=0 +unreachable=0 +failed=0/#).count == 3, "\(again.output)"
+            )
+
+            try SourceTree.write(blocks[0] + "pg4 ansible_host=10.77.0.4\n", to: room + "/inventory")
+            try play(blocks[2], on: cluster).expectSuccess()
+            try cluster.waitUntilWhole(4)
+            #expect(
+                try cluster.machines[3].attempt("grep -r bootstrap_expect /etc/matriarch/conf.d").status == 1)
+
+            try Files.removeDurably(package)
+            _ = try cluster.package(version: "99")
+            try patch(cluster)
+        }
+    }
+
+    private func patch(_ cluster: SystemdCluster) throws {
+        let command = try Manual.blocks("ansible", "Patch the cluster")[0]
+        let (primary, standby) = (try cluster.primary(), try cluster.standby())
+        try standby.type("systemctl stop matriarchd")
+        let refused = try play(command.dropLast() + " -e matriarch_ready_retries=1", on: cluster)
+        #expect(refused.status != 0 && refused.rebooted.isEmpty && !refused.output.contains("changed: ["))
+        try standby.type("systemctl start matriarchd")
+        try cluster.waitUntilWhole(4)
+
+        func ask(_ question: String) throws -> Int? {
+            Int(try cluster.primary().type("su - postgres -c \"psql -Atc '\(question)'\"").dropLast())
+        }
+        let timeline = "select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"
+        let before = try #require(try ask(timeline))
+        try primary.type("su - postgres -c 'pgbench -i -q'")
+        let load = try startLoad(on: cluster)
+        let patched = try play(command, on: cluster)
+        try SourceTree.write("", to: cluster.claim.directory + "/enough")
+        #expect(load.wait(until: BootClock.now() + 120_000_000_000) != nil)
+        try patched.expectSuccess()
+        #expect(patched.rebooted.count == 4 && patched.rebooted.last == primary.name)
+        #expect(try ask(timeline) == before + 1, "there was one switchover")
+        let counts = load.captured(.output).matches(of: #/actually processed: (\d+)/#).compactMap {
+            Int($0.1)
+        }
+        let (acknowledged, rows) = (counts.reduce(0, +), try ask("select count(*) from pgbench_history") ?? 0)
+        // A client that was cut off may have committed once more.
+        #expect(acknowledged > 0 && acknowledged...acknowledged + counts.count ~= rows, "\(counts), \(rows)")
+        for machine in cluster.machines {
+            #expect(try machine.type("dpkg-query -W -f '${Version}' matriarch") == "99")
+        }
+    }
+
+    /// pgbench knows all members, and begins anew when its session ends.
+    private func startLoad(on cluster: SystemdCluster) throws -> ChildProcess {
+        let script = "until [ -e enough ]; do \(ChosenPostgres.bin)/pgbench -n -R 20 -T 20 || sleep 0.2; done"
+        let words = Network.inside(cluster.machines[0].port.namespace) + ["sh", "-c", script]
+        let password = try cluster.primary().type("cat /var/lib/matriarch/state/operator_password")
+        let login = [
+            "PGHOST": cluster.machines.map(\.address).joined(separator: ","), "PGUSER": "postgres",
+            "PGPASSWORD": String(password.dropLast()), "PGCONNECT_TIMEOUT": "25",
+        ]
+        return try ChildProcess.spawn(
+            executable: try Tool.path(words[0]), arguments: Array(words.dropFirst()),
+            environment: Tool.variables(login), workingDirectory: cluster.claim.directory,
+            standardOutput: .capture(limit: 1 << 20), standardError: .discard, deathSignal: SIGKILL)
+    }
+
+    private struct Play {
+        var status: Int32 = -1
+        var output = ""
+        /// The machines in the order of their reboots.
+        var rebooted: [String] = []
+
+        func expectSuccess() throws { try #require(status == 0, "\(output.suffix(6000))") }
+    }
+
+    /// Types a command of the manual, and switches on again each machine that reboots meanwhile.
+    private func play(_ command: some StringProtocol, on cluster: SystemdCluster) throws -> Play {
+        let room = cluster.claim.directory
+        let variables = [
+            "HOME": room, "TMPDIR": room, "MACHINES": try "\(SystemdMachine.cgroups())/\(cluster.claim.tag)",
+            "ANSIBLE_SSH_EXECUTABLE": SourceTree.directory(of: #filePath) + "/ssh.sh", "ANSIBLE_SSH_ARGS": "",
+            "ANSIBLE_PIPELINING": "1", "ANSIBLE_SSH_TRANSFER_METHOD": "piped", "ANSIBLE_REMOTE_USER": "root",
+        ]
+        // The machines have no way to a mirror.
+        let script =
+            command.filter { !$0.isNewline } + " -e matriarch_update_cache=false > log 2>&1 < /dev/null"
+        let process = try ChildProcess.spawn(
+            executable: "/bin/sh", arguments: ["-c", String(script)], environment: Tool.variables(variables),
+            workingDirectory: room, deathSignal: SIGKILL)
+        var play = Play()
+        let deadline = BootClock.now() + Duration.seconds(900).nanoseconds
+        while BootClock.now() < deadline {
+            if case .status(let status)? = process.wait(until: BootClock.now() + 200_000_000) {
+                play.status = status
+                break
+            }
+            for machine in cluster.machines where try machine.bootIfOff() {
+                play.rebooted.append(machine.name)
+            }
+        }
+        play.output = try SourceTree.read(room + "/log")
+        return play
+    }
+}

@@ -1,0 +1,21 @@
+---
+# The Debian package, on the machine that runs Ansible.
+matriarch_package: ""
+# The inventory's group whose machines are the members.
+matriarch_group: all
+matriarch_cluster_name: main
+# Further lines of matriarch.conf, as a dictionary.
+matriarch_settings: {}
+# The major version of a new cluster. Empty: that of the distribution.
+matriarch_postgres_version: ""
+# The text of a pg_hba.conf. Empty: the cluster's rules are left alone.
+matriarch_access_rules: ""
+# A shared directory or an s3:// location. Empty: the cluster's backups are left alone.
+matriarch_backup_repository: ""
+# Further words for `matriarch backup configure`.
+matriarch_backup_options: []
+matriarch_update_cache: true
+# Whether patch.yml reboots each machine.
+matriarch_reboot: true
+# How often `matriarch status --check` is tried again, two seconds apart.
+matriarch_ready_retries: 150

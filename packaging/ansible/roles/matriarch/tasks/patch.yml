@@ -1,0 +1,38 @@
+---
+- name: Stop here unless every member is ready
+  ansible.builtin.import_tasks: ready.yml
+
+- name: Switch over from the primary
+  ansible.builtin.command: matriarch switchover
+  when: matriarch_is_primary and matriarch_report.members | selectattr('role', '==', 'replica') | list | length > 0
+  changed_when: true
+
+- name: Wait for the former primary
+  ansible.builtin.import_tasks: ready.yml
+
+# While the agent runs, which first tests whether its successor would start.
+- name: Upgrade Matriarch
+  ansible.builtin.import_tasks: package.yml
+  when: matriarch_package | length > 0
+
+- name: Stop the node
+  ansible.builtin.systemd:
+    name: matriarchd
+    state: stopped
+
+- name: Upgrade PostgreSQL and all other packages
+  ansible.builtin.apt:
+    update_cache: "{{ matriarch_update_cache | bool }}"
+    upgrade: safe
+
+- name: Reboot
+  ansible.builtin.reboot:
+  when: matriarch_reboot | bool
+
+- name: Start the node
+  ansible.builtin.systemd:
+    name: matriarchd
+    state: started
+
+- name: Wait until the member is ready again
+  ansible.builtin.import_tasks: ready.yml
