@@ -10,13 +10,15 @@ extension RealPostgres {
     @Suite(
         "An application in two regions", .tags(.clients), .serialized, .requiresRoot, .requiresPostgres,
         .requiresCluster,
-        .requiresTools("nginx", "curl", "python3"))
+        .requiresTools("nginx", "curl", "python3", "ruby"))
     struct ReplayTests {
         private static let example = SourceTree.root + "/docs/examples/fly-replay"
         private static let endpoints = ["scl": "127.0.10.1", "ams": "127.0.20.1"]
 
-        @Test("A write far from the primary is replayed there, and its author finds it at home at once")
-        func replay() throws {
+        @Test(
+            "A write far from the primary is replayed there, and its author finds it at home at once",
+            arguments: ["app.py", "app.rb"])
+        func replay(_ program: String) throws {
             var options = Cluster.Options(
                 nodes: 4, settings: ["lease_duration": "\(Int(Arena.lease.seconds))s"])
             options.regions = ["scl", "scl", "scl", "ams"]
@@ -31,7 +33,7 @@ extension RealPostgres {
                 "create table notes (id bigserial primary key, text text)")
             let files = try TemporaryDirectory("replay")
             let started = try [
-                application("scl", cluster.nodes[0]), application("ams", cluster.nodes[3]),
+                application(program, "scl", cluster.nodes[0]), application(program, "ams", cluster.nodes[3]),
                 start(
                     "nginx",
                     [
@@ -73,12 +75,15 @@ extension RealPostgres {
         /// Stays our child, and writes nothing where the package would.
         private static let inPlace = "daemon off; pid nginx.pid;"
 
-        private func application(_ region: String, _ node: ClusterNode) throws -> ChildProcess {
+        private func application(_ program: String, _ region: String, _ node: ClusterNode) throws
+            -> ChildProcess
+        {
             let login = "user=postgres password=\(node.entrance.password) dbname=book"
             return try start(
-                "python3", [Self.example + "/app.py"],
+                program.hasSuffix(".rb") ? "ruby" : "python3", ["\(Self.example)/\(program)"],
                 [
                     "REGION": region, "NODE": node.eyeAddress, "DATABASE": login,
+                    "PGUSER": "postgres", "PGPASSWORD": node.entrance.password, "PGDATABASE": "book",
                     "LISTEN": "\(Self.endpoints[region] ?? ""):9000",
                 ])
         }
