@@ -260,6 +260,14 @@ package = Stage(
     after=(*ALL_BUILT, "Debian image"),
     share=3,
 )
+ansible = replace(
+    package,
+    name="ansible",
+    tests=tagged("ansible"),
+    without=(),
+    after=(*package.after, "Ansible"),
+    minutes=30,
+)
 
 TEST = [
     # The same strikes each time, so that a red run can be repeated.
@@ -297,22 +305,19 @@ def whole_major(major: int) -> list[Stage]:
 
 LONG = {
     "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
-    "ansible": [
-        replace(
-            package,
-            name="ansible",
-            tests=tagged("ansible"),
-            without=(),
-            after=(*package.after, "Ansible"),
-            minutes=30,
-        )
-    ],
+    "ansible": [ansible],
     "debian13": [
         replace(
             package,
             name="package on 13",
             tests=("^PackageTests.(Installation|Administration)",),
             after=(*ALL_BUILT, "Debian 13 image", "fetch 18", "rpm"),
+            variables={"DEBIAN_RELEASE": "13"},
+        ),
+        replace(
+            ansible,
+            name="ansible on 13",
+            after=(*ALL_BUILT, "Debian 13 image", "Ansible"),
             variables={"DEBIAN_RELEASE": "13"},
         ),
         replace(

@@ -121,6 +121,8 @@ extension AccessPolicy {
         return AccessPolicy(rules: rules, ident: ident, dependsOnAddress: parsed.dependsOnAddress)
     }
 
+    public var namesHosts: Bool { (try? HBARule.all(in: rules))?.contains { $0.hostName != nil } == true }
+
     /// Rules that allow what a cluster without rules allows.
     ///
     /// - Parameter peerRole: the role that logs in over the Unix socket by peer.

@@ -105,6 +105,11 @@ final class AccessHandler {
         }
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }
+        // Such a member would refuse all clients, and one that is away can't say so.
+        if wanted.namesHosts, let old = node.status().members.first(where: \.predatesRelease04) {
+            let reason = "\(old.name) has matriarchd \(old.agentVersion ?? ""), which knows no host names"
+            return call.fail(.refused, "\(reason) in rules: first bring all members to \(Release.version)")
+        }
         testEverywhere(wanted) { trials in
             var outcome = Self.outcome(of: trials, proposal)
             guard outcome.verdict == .accepted else { return call.conclude(outcome) }

@@ -51,7 +51,7 @@ final class ChecksHandler {
         from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
     ) {
         if members.isEmpty { return done(node.checkList()) }
-        let asked = members.filter { $0.name == node.me.name || $0.reachable && !Self.isTooOld($0) }
+        let asked = members.filter { $0.name == node.me.name || $0.reachable && !$0.predatesRelease04 }
         let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
         peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
             answers in
@@ -72,15 +72,10 @@ final class ChecksHandler {
         }
     }
 
-    /// Its agent ignores the question.
-    private static func isTooOld(_ member: StatusReport.Line) -> Bool {
-        ["0.2.", "0.3."].contains { member.agentVersion?.hasPrefix($0) == true }
-    }
-
     /// What the status says of a member that has given no list.
     private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
-        guard isTooOld(member) else {
+        guard member.predatesRelease04 else {
             let fault = ReadinessFault(
                 .agent, "the agent on \(member.name) gave no answer that can be read",
                 remedy: "on \(member.name): `matriarch checks \(member.name)`")
@@ -94,4 +89,9 @@ final class ChecksHandler {
             )
         }
     }
+}
+
+extension StatusReport.Line {
+    /// Such an agent ignores the question for its checks, and knows no host names in access rules.
+    var predatesRelease04: Bool { ["0.2.", "0.3."].contains { agentVersion?.hasPrefix($0) == true } }
 }
