@@ -321,8 +321,7 @@ struct InstallationTests {
         #expect(try primary.attempt("systemctl is-active load").output == "active\n")
         let complaints = try primary.attempt("journalctl -u load | grep -i -e error -e aborted -e fatal")
         #expect(complaints.output == "")
-        // Debian's PostgreSQL may give these tables a column option that the older 18 of conda-forge lacks.
-        try primary.type("systemctl stop load; \(password) \(bench) -i -I d postgres")
+        try primary.type("systemctl stop load")
     }
 
     @Test("A restart of the node brings in the new guard; a stop ends all in order")

@@ -311,7 +311,10 @@ LONG = {
             package,
             name="package on 13",
             tests=("^PackageTests.(Installation|Administration)",),
-            after=(*ALL_BUILT, "Debian 13 image", "fetch 18", "rpm"),
+            # conda-forge's 18.6 refuses the column option pg_attver of Debian's 17.12.
+            # The major upgrade on 13 is that of the stage "from 12 to 13".
+            without=("/majorUpgrade",),
+            after=(*ALL_BUILT, "Debian 13 image", "rpm"),
             variables={"DEBIAN_RELEASE": "13"},
         ),
         replace(
