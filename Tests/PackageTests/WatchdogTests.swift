@@ -18,6 +18,7 @@ struct WatchdogTests {
             [
                 "qemu-system-x86_64", "-m", "2048", "-smp", "2", "-nographic", "-nic", "none", "-no-reboot",
                 "-kernel", machine + "/kernel", "-initrd", machine + "/initrd", "-device", "i6300esb",
+                "-device", "i6300esb",
                 "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
                 "-append", "console=ttyS0 quiet run=\(script) programs=\(BuiltPrograms.directory)",
             ], within: .seconds(800))

@@ -73,6 +73,10 @@ exec 3> /dev/watchdog
 refused 'another program' guard --watchdog /dev/watchdog --watchdog-timeout 3
 printf V >&3
 exec 3>&-
+chown postgres /dev/watchdog1
+echo 1 > /sys/class/watchdog/watchdog1/nowayout
+refused 'nowayout=0' guard --watchdog /dev/watchdog1 --watchdog-timeout 3
+grep -qx inactive /sys/class/watchdog/watchdog1/state || fail "a watchdog that can't be stopped was started"
 echo "passed: refusals"
 
 start a

@@ -57,6 +57,29 @@ extension RealPostgres {
             }
         }
 
+        @Test("The URLs of `url --host` and `attach --host` have that one name, and lead to the primary")
+        func oneHost() throws {
+            try Arena.trial { cluster, _ in
+                let home = cluster.others(than: try cluster.primary())[0]
+                let attached = try home.order("attach", "one_host", "--host", "localhost").output
+                let urls = [
+                    attached.dropFirst("DATABASE_URL=".count),
+                    try home.order(
+                        "url", "--host", "localhost"
+                    ).output[...],
+                ]
+                for url in urls.map({ String($0.dropLast()) }) {
+                    #expect(url.contains("@localhost:5432/"), "\(url)")
+                    let told = try home.run([
+                        "env", "PGPASSWORD=\(home.entrance.password)", "sh", "-c",
+                        #"exec psql "$0" -XAtc "select pg_is_in_recovery()""#, url,
+                    ])
+                    #expect(told.output == "f\n", "\(told.error)")
+                }
+                try home.value("drop database one_host", "drop role one_host", at: home.entrance)
+            }
+        }
+
         @Test("Readers get their own node's standby, another while that is behind, and the primary last")
         func readers() throws {
             try Arena.trial { cluster, _ in
