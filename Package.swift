@@ -90,7 +90,7 @@ let package = Package(
         .target(
             name: "HTTP", dependencies: ["CMicroHTTP", "Platform", "Consensus", "Supervision"],
             resources: [.embedInCode("Page")], swiftSettings: strict),
-        library("Proxy", ["Platform"], settings: strict),
+        library("Proxy", ["CProxyTLS", "Platform"], settings: strict),
         library("Control", ["Config", "Platform", "Consensus", "Supervision"]),
         library("Importing", ["CYAML", "Config", "Consensus"]),
 
@@ -130,6 +130,8 @@ let package = Package(
         .systemLibrary(name: "CPostgres", pkgConfig: "libpq", providers: [.apt(["libpq-dev"])]),
         .systemLibrary(name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
         .target(name: "COpenSSL", dependencies: ["COpenSSLLibrary"]),
+        // It has OpenSSL's headers only, and loads the library when it is needed.
+        .target(name: "CProxyTLS", cSettings: [.unsafeFlags(["-Wall", "-Wextra", "-Werror"])]),
         .systemLibrary(name: "COpenSSLLibrary", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
         .target(name: "CMicroHTTP", dependencies: ["CMicroHTTPLibrary"]),

@@ -20,6 +20,7 @@ public struct Configuration: Hashable, Sendable {
     public var tls = Switch.on
     public var tlsNames: [String] = []
     public var tuning = TuningMode.auto
+    public var proxySessions = SessionMode.close
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? = 95
 
@@ -130,7 +131,7 @@ public struct Configuration: Hashable, Sendable {
 }
 
 public enum NodeKind: String, Hashable, CaseIterable, Sendable {
-    case data, witness
+    case data, witness, proxy
 }
 
 public enum SynchronousMode: String, Hashable, CaseIterable, Sendable {
@@ -144,6 +145,10 @@ public enum Switch: String, Hashable, CaseIterable, Sendable {
 
 public enum TuningMode: String, Hashable, CaseIterable, Sendable {
     case auto, off
+}
+
+public enum SessionMode: String, Hashable, CaseIterable, Sendable {
+    case close, keep
 }
 
 public enum CertificateUse: String, Hashable, CaseIterable, Sendable {

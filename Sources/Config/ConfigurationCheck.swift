@@ -71,8 +71,9 @@ struct ConfigurationCheck {
     /// Why this node, which has no peers, could never bootstrap a cluster.
     func obstacleToBootstrap() -> ConfigurationError? {
         guard configuration.peers.isEmpty else { return nil }
-        if configuration.nodeKind == .witness {
-            return error(contradiction(["node_kind"], "a witness only joins a cluster; set peers"))
+        if configuration.nodeKind != .data {
+            return error(
+                contradiction(["node_kind"], "a \(configuration.nodeKind) only joins a cluster; set peers"))
         }
         let (region, home) = (configuration.region, configuration.primaryRegion)
         if region == home { return nil }

@@ -99,6 +99,13 @@ extension Setting {
                 until it is set.
                 """),
         Setting(
+            "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared,
+            help: """
+                'keep': a session on proxy_port goes on after a planned change of the primary, with its \
+                settings and prepared statements. For that the proxy ends TLS. It applies to sessions that \
+                begin afterwards, and needs a drain_timeout above 0. 'close': such a change ends all sessions.
+                """),
+        Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
                 'require': WAL streaming and base backups use TLS only, and the client must present a \
@@ -129,8 +136,9 @@ extension Setting {
             "node_kind", \.nodeKind, .choice, in: .node, change: .restart,
             help: """
                 A 'data' node runs Postgres, as primary or standby. A 'witness' only votes: with two data \
-                nodes it is the third voter that automatic failover needs. It runs no Postgres and needs \
-                none installed. A node keeps the kind that it joined with.
+                nodes it is the third voter that automatic failover needs. A 'proxy' has no vote, and only \
+                leads the clients of an application's machine to the cluster. These two run no Postgres and \
+                need none installed. A node keeps the kind that it joined with.
                 """),
         Setting(
             "tags", \.tags, .tags, in: .node, change: .restart, example: "nofailover, rack=b2",

@@ -79,6 +79,9 @@ public struct HTTPReport: Sendable {
         public var refused: [(reason: String, count: UInt64)]
         public var bytesToServer: UInt64
         public var bytesToClient: UInt64
+        public var kept = 0
+        public var moved: UInt64 = 0
+        public var ended: [(reason: String, count: UInt64)] = []
 
         public init(
             sessions: Int, held: Int, accepted: UInt64, cut: UInt64,
@@ -113,7 +116,7 @@ public struct HTTPReport: Sendable {
     public func isValid(at now: Int64) -> Bool { now < validUntil }
 
     /// The local Postgres runs and answers.
-    var isRunning: Bool { role != .witness && Self.isRunning(state, role) }
+    var isRunning: Bool { !role.isWithoutData && Self.isRunning(state, role) }
 
     /// The Postgres of a fenced or joining member counts as running only if it is a standby.
     static func isRunning(_ state: MemberState, _ role: MemberRole) -> Bool {

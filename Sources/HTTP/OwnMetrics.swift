@@ -27,7 +27,7 @@ extension Metric {
         },
         oneOf(
             "matriarch_role", "1 for the role that this node has.", label: "role",
-            ["primary", "replica", "witness", "none"]
+            ["primary", "replica", "witness", "proxy", "none"]
         ) { scrape in scrape.report.isValid(at: scrape.now) ? scrape.report.role.rawValue : "none" },
         oneOf(
             "matriarch_state", "1 for the state that this node is in.", label: "state",
@@ -145,6 +145,23 @@ extension Metric {
         },
         Metric("matriarch_proxy_cut_total", .counter, "Sessions ended because the primary changed.") {
             $0.report.proxy.map { Double($0.cut) }
+        },
+        Metric(
+            "matriarch_proxy_kept_sessions", .gauge, "Sessions that the proxy follows in order to move them."
+        ) {
+            $0.report.proxy.map { Double($0.kept) }
+        },
+        Metric("matriarch_proxy_moved_total", .counter, "Sessions that went on at a new primary.") {
+            $0.report.proxy.map { Double($0.moved) }
+        },
+        Metric(
+            "matriarch_proxy_unmoved_total", .counter,
+            "Sessions that could not move to a new primary, by reason.",
+            labels: ["reason"]
+        ) { scrape in
+            (scrape.report.proxy?.ended ?? []).map {
+                Sample(labels: [("reason", $0.reason)], value: Double($0.count))
+            }
         },
         Metric(
             "matriarch_proxy_refused_total", .counter, "Clients that the proxy refused, by reason.",

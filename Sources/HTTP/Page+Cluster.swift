@@ -67,6 +67,7 @@ extension Page {
         if isPrimary { return "takes writes" }
         switch line.role {
         case .witness: return "holds no data, and votes"
+        case .proxy: return "leads clients to the cluster"
         case .replica where line.serving:
             let behind = line.lagBytes.map { $0 == 0 ? "up to date" : "\(Figures.rough($0)) behind" }
             return "follows \(upstream(line) ?? "the primary"), \(behind ?? "lag not known")"

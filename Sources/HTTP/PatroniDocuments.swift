@@ -80,7 +80,7 @@ enum PatroniDocuments {
     }
 
     private static func restart(of line: StatusReport.Line, _ status: StatusReport) -> ScheduledCommand? {
-        guard line.role != .witness else { return nil }
+        guard !line.role.isWithoutData else { return nil }
         return status.scheduled?.first { $0.kind == .restart && ($0.member?.name ?? line.name) == line.name }
     }
 

@@ -45,11 +45,16 @@ public struct ClusterAuthority: Sendable {
     ///   - names: host names and addresses. What a certificate can't hold is left out.
     ///   - end: in seconds since 1970.
     public func server(names: [String], until end: Int64) throws(Failure) -> String {
-        let holder = Party(seed: Self.derived(keys[0], "server"), name: "Matriarch server")
+        let holder = server
         let entries = Set(names.flatMap(Self.entries)).sorted().joined(separator: ",")
         let own = try authorities[0].sign(holder, as: CERTIFICATE_SERVER, alternatives: entries, until: end)
         return try own + chain() + holder.key()
     }
+
+    /// The key that all members' servers have.
+    public func serverKey() throws(Failure) -> String { try server.key() }
+
+    private var server: Party { Party(seed: Self.derived(keys[0], "server"), name: "Matriarch server") }
 
     /// The certificate of a role, its chain and its key. It is valid for as long as the authority is trusted.
     public func client(role: String) throws(Failure) -> String {

@@ -18,6 +18,21 @@ public enum Deadline {
         return min(max(tenth, bounds.lowerBound), bounds.upperBound)
     }
 
+    /// Tests a condition until it holds, at least once.
+    ///
+    /// - Returns: false when the timeout expired first.
+    @discardableResult
+    public static func poll(for timeout: Duration, every interval: Duration, until holds: () throws -> Bool)
+        rethrows -> Bool
+    {
+        let deadline = after(timeout)
+        while try !holds() {
+            if isPast(deadline) { return false }
+            pause(interval)
+        }
+        return true
+    }
+
     /// Sleeps between two polls of something that cannot be waited for.
     public static func pause(_ duration: Duration) {
         let (seconds, attoseconds) = duration.components

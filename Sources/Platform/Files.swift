@@ -108,6 +108,13 @@ public enum Files {
         try system("chmod", path) { chmod(path, mode) }
     }
 
+    /// A file that has no name and is on no disk. Its descriptor stays open at an exec.
+    public static func inMemory(_ bytes: [UInt8]) throws(SystemError) -> Int32 {
+        let fd = try system("memfd_create") { clinux_memory_file() }
+        try closingOnFailure(fd) { () throws(SystemError) in try writeFully(bytes[...], to: fd, "memory") }
+        return fd
+    }
+
     /// True when something of that name is there, of any kind. Also false when it cannot be looked at.
     public static func exists(_ path: String) -> Bool {
         var status = stat()

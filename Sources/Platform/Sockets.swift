@@ -70,6 +70,13 @@ public enum Sockets {
         return fd
     }
 
+    /// Two connected stream sockets.
+    public static func pair() throws(SystemError) -> (Int32, Int32) {
+        var ends: [Int32] = [-1, -1]
+        try system("socketpair") { socketpair(AF_UNIX, Kind.stream.type, 0, &ends) }
+        return (ends[0], ends[1])
+    }
+
     /// Linux's `IP_BIND_ADDRESS_NO_PORT`. Without it `bind` searches for a port that no connection to any
     /// server has, nor one in TIME_WAIT, and a busy source runs out of ports.
     private static let bindAddressNoPort: Int32 = 24

@@ -60,14 +60,17 @@ struct ConnectionURL {
         return nil
     }
 
-    /// The members of `region`, or else of this node's, come first, and among them this node.
+    /// The members of `region`, or else of this node's, come first, and among them this node. A proxy member
+    /// serves its own machine only, and needs no other.
     static func hosts(_ report: StatusReport, nearTo region: String?) -> [Host] {
-        let home = report.members.first { $0.name == report.node }?.region
+        let own = report.members.first { $0.name == report.node }
+        if let own, own.role == .proxy { return [Host(address: own.address)] }
+        let home = own?.region
         func distance(_ line: StatusReport.Line) -> Int {
             guard line.region == region ?? home else { return 2 }
             return line.name == report.node ? 0 : 1
         }
-        return (0...2).flatMap { step in report.members.filter { distance($0) == step } }
+        return (0...2).flatMap { step in report.members.filter { distance($0) == step && $0.role != .proxy } }
             .map { Host(address: $0.address, isReachable: $0.reachable || $0.name == report.node) }
     }
 

@@ -109,6 +109,37 @@ private func readHop(_ bytes: [UInt8]) {
     _ = login.take(bytes)
 }
 
+/// Pieces that 0xFF parts, from client and server in turn; and the server's as answers to the proxy itself.
+private func readSession(_ bytes: [UInt8]) {
+    var transcript = Transcript()
+    if bytes.count % 2 == 1 { transcript.unnamed = .lost }
+    var reading = ImageReading(transcript, user: [], epoch: 1, catalog: nil)
+    _ = reading.dialogue.finish()
+    var (reader, collector) = (FrameReader(), FrameCollector())
+    for (index, piece) in bytes.split(separator: 0xFF, omittingEmptySubsequences: false).enumerated() {
+        piece.withUnsafeBytes { piece in
+            guard index % 2 == 1 else {
+                return precondition(transcript.takeFromClient(piece, holding: index % 4 == 2) <= piece.count)
+            }
+            transcript.takeFromServer(piece)
+            var offset = 0
+            while let part = reader.next(in: piece, at: &offset) {
+                guard let frame = collector.take(part, limit: 100) else { continue }
+                var login = RepeatedLogin(transcript.login, verifier: nil, binding: [1], isStranger: false)
+                for _ in 1...2 { _ = try? login.answer(frame) }
+                reading.dialogue.take(frame)
+                guard reading.dialogue.isAnswered else { continue }
+                let answered = reading.dialogue
+                if let image = try? reading.advance() {
+                    _ = (image.restoration(for: []), try? image.verify(answered))
+                }
+                _ = reading.dialogue.finish()
+            }
+        }
+    }
+    _ = StartupPacket.value(of: "user", in: bytes)
+}
+
 /// The first line is the path, the others are arguments.
 private func readRequest(_ bytes: [UInt8]) {
     let lines = String(decoding: bytes, as: UTF8.self).split(
@@ -137,4 +168,5 @@ private func readSettings(_ bytes: [UInt8]) {
 let readers: [String: @Sendable ([UInt8]) -> Void] = [
     "peer": readPeer, "envelope": readEnvelope, "state": readState, "control": readControl,
     "client": readClient, "request": readRequest, "settings": readSettings, "document": readDocument,
+    "session": readSession,
 ]

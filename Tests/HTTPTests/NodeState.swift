@@ -83,6 +83,7 @@ extension HTTPReport {
         report.proxy = HTTPReport.ProxyFigures(
             sessions: 3, held: 1, accepted: 70, cut: 2, refused: [("no_server", 4)], bytesToServer: 9,
             bytesToClient: 10)
+        report.proxy?.ended = [("held_cursor", 1)]
         report.checks.role = role
         report.checks.sample = CheckSample(
             takenAt: Instant(nanoseconds: now),
@@ -102,7 +103,7 @@ extension HTTPReport {
             report.checks.upstream = "10.0.0.2"
             report.lagBytes = 1000
             report.receivedLagBytes = 0
-        case .witness, .none: break
+        case .witness, .proxy, .none: break
         }
         return report
     }

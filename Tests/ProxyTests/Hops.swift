@@ -39,7 +39,8 @@ enum Hops {
     static func clients(in directory: TemporaryDirectory) throws -> [ProxiedClient] {
         let loop = try EventLoop()
         var found: [ProxiedClient]?
-        ProxiedClientFetch.run(in: directory.path, on: loop, until: BootClock.now() + 60_000_000_000) {
+        let call = try #require(ProxyCall(in: directory.path, on: loop, until: Deadline.after(.seconds(60))))
+        call.listClients {
             found = $0
             loop.post { loop.stop() }
         }

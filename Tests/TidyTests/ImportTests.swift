@@ -33,7 +33,8 @@ import Testing
     /// C libraries are behind one wrapper each, so that their pitfalls are known in one place.
     @Test(arguments: [
         ("CPostgres", ["Postgres", "Lab"]), ("CSystemd", ["Platform"]),
-        ("COpenSSL", ["Peers", "Issuing"]), ("CMicroHTTP", ["HTTP"]), ("CYAML", ["Importing"]),
+        ("COpenSSL", ["Peers", "Issuing"]), ("CProxyTLS", ["Proxy"]),
+        ("CMicroHTTP", ["HTTP"]), ("CYAML", ["Importing"]),
     ])
     func aCLibraryHasItsWrappers(library: String, endpoints: [String]) {
         for file in SourceFile.programs

@@ -27,6 +27,7 @@
 int clinux_accept(int listener, struct sockaddr *address, socklen_t *length);
 /// A close-on-exec pipe; `ends[0]` reads.
 int clinux_pipe(int ends[2]);
+int clinux_memory_file(void);
 /// From this size on malloc maps each block by itself, and free unmaps it. Threads share so many arenas.
 void clinux_limit_heap(int mapped_from_bytes, int arenas);
 /// Returns the free pages of all arenas to the kernel.

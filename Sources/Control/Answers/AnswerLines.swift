@@ -16,7 +16,7 @@ public struct MemberLine: Codable, Hashable, Sendable {
         name = member.id.name
         address = member.address
         region = member.region
-        kind = member.kind.rawValue
+        kind = member.kindName
         voter = document.voters.contains(member.id)
         incarnation = member.incarnation
         tags = member.tags

@@ -15,6 +15,7 @@ extension SharedSetting {
         case .tls: change.tls = configuration.tls == .on
         case .tlsNames: change.tlsNames = configuration.tlsNames
         case .tuning: change.tuning = configuration.tuning == .auto
+        case .proxySessions: change.keepsSessions = configuration.proxySessions == .keep
         case .diskReadOnlyAt: change.diskReadOnlyAt = configuration.diskReadOnlyAt ?? 0
         }
     }
@@ -28,6 +29,7 @@ extension SharedSetting {
         case .tls: settings.wantsTLS = configuration.tls == .on
         case .tlsNames: settings.tlsNames = configuration.tlsNames
         case .tuning: settings.wantsTuning = configuration.tuning == .auto
+        case .proxySessions: settings.keepsSessions = configuration.proxySessions == .keep
         case .diskReadOnlyAt: settings.diskReadOnlyAt = configuration.diskReadOnlyAt
         }
     }
@@ -41,6 +43,7 @@ extension SharedSetting {
         case .tls: configuration.tls = document.security?.isTLSInForce == true ? .on : .off
         case .tlsNames: configuration.tlsNames = document.security?.tlsNames ?? []
         case .tuning: configuration.tuning = document.isTuned ? .auto : .off
+        case .proxySessions: configuration.proxySessions = document.keepsSessions ? .keep : .close
         case .diskReadOnlyAt: configuration.diskReadOnlyAt = document.diskReadOnlyAt
         }
     }
@@ -52,7 +55,8 @@ extension SharedSetting {
             guard let lease = document.wantedLeaseMilliseconds else { return }
             configuration.leaseDuration = .milliseconds(lease)
         case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
-        case .synchronousMode, .maximumLagOnFailover, .tlsNames, .tuning, .diskReadOnlyAt: break
+        case .synchronousMode, .maximumLagOnFailover, .tlsNames, .tuning, .diskReadOnlyAt, .proxySessions:
+            break
         }
     }
 }

@@ -66,7 +66,7 @@ extension StatusReport {
         switch members.first(where: { $0.name == name }) {
         case nil: problem = "\(name) is not a member"
         case _ where name == member.name: problem = "it names the member itself"
-        case let source? where source.role == .witness: problem = "\(name) is a witness"
+        case let source? where source.role.isWithoutData: problem = "\(name) is a \(source.role.rawValue)"
         case let source? where source.taggedSource != nil:
             problem = "\(name) has such a tag too, and chains are not followed"
         default: return nil

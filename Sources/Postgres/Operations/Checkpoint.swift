@@ -24,7 +24,7 @@ struct Checkpoint {
     func run(in context: OperationContext) throws {
         let session = try context.openSession()
         func checkpoint() throws { _ = try session.query("checkpoint", until: Deadline.after(.seconds(600))) }
-        let limit = Deadline.after(Self.repeatTime)
+        let (limit, surveyEnd) = (Deadline.after(Self.repeatTime), Deadline.after(Self.repeatTime * 2))
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
         try checkpoint()
@@ -32,6 +32,7 @@ struct Checkpoint {
             Log.info("prewarmed the next primary", [("bytes", "\(bytes)")])
         }
         guard let successor else { return }
+        context.sessionMover?.prepare(until: surveyEnd)
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
         // This one writes what changed during the first, and in a nearly full segment creates the next.

@@ -12,6 +12,7 @@ struct OperationContext {
     /// The lane's own status query, whose session may serve the next operation too.
     let statusQuery: StatusQuery
     var catalogArchives: CatalogArchiveSource?
+    var sessionMover: (any SessionMover)?
 
     var gate: Gate { Gate(instance: instance) }
     var settings: ManagedSettings { ManagedSettings(instance: instance) }

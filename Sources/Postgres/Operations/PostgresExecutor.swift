@@ -27,6 +27,8 @@ public final class PostgresExecutor {
     private var rest = Cancellation()
     /// How a standby gets the primary's files in a major upgrade.
     public var catalogArchives: CatalogArchiveSource?
+    /// Nil unless a switchover is to keep sessions.
+    public var sessionMover: (any SessionMover)?
 
     public init(
         instance: PostgresInstance, guardEndpoint: GuardEndpoint, loop: EventLoop,
@@ -70,11 +72,12 @@ public final class PostgresExecutor {
             case .archive: archive
             case .upgrade: upgrade
             }
-        let work: @Sendable () -> PostgresOutcome = { [instance, guardEndpoint, verified, catalogArchives] in
+        let work: @Sendable () -> PostgresOutcome = {
+            [instance, guardEndpoint, verified, catalogArchives, sessionMover] in
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified,
                 cancellation: cancellation, tell: { forwarder.post($0) }, statusQuery: lane.statusQuery,
-                catalogArchives: catalogArchives)
+                catalogArchives: catalogArchives, sessionMover: sessionMover)
             defer { if !lane.keepsSession { lane.statusQuery.disconnect() } }
             return context.outcome(of: order)
         }

@@ -29,6 +29,20 @@ public final class ClientFinder {
         }
     }
 
+    /// - Parameters:
+    ///   - role: its name in hexadecimal, since a client sends it in no known encoding.
+    ///   - found: called on the loop with `StoredKey:ServerKey`, or nil when the role has no SCRAM password;
+    ///     never when Postgres does not say in time.
+    public func findVerifier(of role: String, _ found: @escaping (String?) -> Void) {
+        let question = """
+            select split_part(rolpassword, '$', 3) from pg_authid where rolpassword like 'SCRAM-SHA-256$%'
+                and encode(convert_to(rolname, current_setting('server_encoding')), 'hex') = $1
+            """
+        run({ line throws(PostgresError) in try line.query(question, [role]).value }) { keys in
+            if let keys { found(keys) }
+        }
+    }
+
     /// A client's session.
     public struct Backend: Hashable, Sendable {
         public let pid: Int32

@@ -76,6 +76,8 @@ package struct OperatorTLS {
 
     private var keyFile: String { path("ssl_key_file") ?? instance.data("server.key") }
 
+    func key() throws(Unusable) -> String { try read("ssl_key_file", keyFile) }
+
     /// The certificate and key that Postgres would load by these settings.
     ///
     /// - Parameter isNew: the operator is about to put them into use, so the dates count too.

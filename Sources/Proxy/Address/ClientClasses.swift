@@ -1,64 +1,60 @@
-internal import Glibc
 public import Platform
+
+/// A network of clients.
+struct AddressRange: Equatable {
+    private static let mappedPrefix = [UInt8](repeating: 0, count: 10) + [0xFF, 0xFF]
+
+    private let bytes: [UInt8]
+    let prefix: Int
+
+    /// - Parameter text: in CIDR notation.
+    init?(_ text: Substring) {
+        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+        guard parts.count == 2, let bytes = SocketAddress(host: String(parts[0]), port: 0)?.octets,
+            let prefix = Int(parts[1]), (0...8 * bytes.count).contains(prefix)
+        else { return nil }
+        (self.bytes, self.prefix) = (bytes, prefix)
+    }
+
+    func contains(_ client: SocketAddress) -> Bool {
+        let octets = client.octets
+        let address = octets.starts(with: Self.mappedPrefix) ? Array(octets.suffix(4)) : octets
+        let (whole, rest) = prefix.quotientAndRemainder(dividingBy: 8)
+        guard address.count == bytes.count, address[..<whole] == bytes[..<whole] else { return false }
+        return rest == 0 || (address[whole] ^ bytes[whole]) >> (8 - rest) == 0
+    }
+}
 
 /// The networks that the access rules tell apart, each with the alias that stands for it in Postgres.
 ///
 /// The agent writes them to `client-classes` in the runtime directory, as lines of `CIDR alias`.
 struct ClientClasses: Equatable {
-    struct Unusable: Error, Equatable, CustomStringConvertible {
-        let description: String
-    }
-
     private struct Network: Equatable {
-        let bytes: [UInt8]
-        let prefix: Int
+        let range: AddressRange
         let alias: [UInt8]
-
-        func contains(_ address: [UInt8]) -> Bool {
-            let (whole, rest) = prefix.quotientAndRemainder(dividingBy: 8)
-            guard address.count == bytes.count, address[..<whole] == bytes[..<whole] else { return false }
-            return rest == 0 || (address[whole] ^ bytes[whole]) >> (8 - rest) == 0
-        }
     }
 
     static let fileName = "client-classes"
-    static let mostBytes = 1 << 20
-    private static let mappedPrefix = [UInt8](repeating: 0, count: 10) + [0xFF, 0xFF]
 
     /// The longest prefixes come first.
     private let networks: [Network]
 
     /// - Throws: for any wrong line. Without it a client would get the alias of a wider network.
-    init(_ text: String) throws(Unusable) {
+    init(_ text: String) throws(UnusableFile) {
         var networks: [Network] = []
         for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
         where !line.isEmpty {
-            guard let network = Self.network(line) else {
-                throw Unusable(
-                    description: "line \(index + 1) is not a network and an alias in 127.128.0.0/9")
-            }
-            networks.append(network)
+            let words = line.split(separator: " ")
+            guard words.count == 2, let range = AddressRange(words[0]),
+                let alias = SocketAddress(host: String(words[1]), port: 0), alias.isAlias
+            else { throw UnusableFile("line \(index + 1) is not a network and an alias in 127.128.0.0/9") }
+            networks.append(Network(range: range, alias: alias.octets))
         }
-        self.networks = networks.sorted { $0.prefix > $1.prefix }
-    }
-
-    private static func network(_ line: Substring) -> Network? {
-        let words = line.split(separator: " ")
-        guard words.count == 2 else { return nil }
-        let parts = words[0].split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count == 2, let bytes = SocketAddress(host: String(parts[0]), port: 0)?.octets,
-            let prefix = Int(parts[1]), (0...8 * bytes.count).contains(prefix),
-            let alias = SocketAddress(host: String(words[1]), port: 0), alias.isAlias
-        else { return nil }
-        return Network(bytes: bytes, prefix: prefix, alias: alias.octets)
+        self.networks = networks.sorted { $0.range.prefix > $1.range.prefix }
     }
 
     /// The alias of the narrowest network that has the client, in four bytes.
-    func alias(of client: SocketAddress) -> [UInt8]? {
-        let octets = client.octets
-        let address = octets.starts(with: Self.mappedPrefix) ? Array(octets.suffix(4)) : octets
-        return networks.first { $0.contains(address) }?.alias
-    }
+    func alias(of client: SocketAddress) -> [UInt8]? { networks.first { $0.range.contains(client) }?.alias }
 }
 
 extension SocketAddress {
@@ -76,40 +72,19 @@ extension SocketAddress {
     }
 }
 
-/// The file of classes, read again whenever it has changed.
-struct ClientClassFile {
-    let path: String
-    private var known: (stamp: [Int], classes: Result<ClientClasses, ClientClasses.Unusable>)?
+typealias ClientClassFile = WatchedFile<ClientClasses>
 
-    init(in runtimeDirectory: String) { path = "\(runtimeDirectory)/\(ClientClasses.fileName)" }
-
-    mutating func alias(of client: SocketAddress) throws(ClientClasses.Unusable) -> [UInt8] {
-        do throws(ClientClasses.Unusable) {
-            if let alias = try classes().alias(of: client) { return alias }
-            throw .init(description: "no line covers \(client.host)")
-        } catch {
-            throw .init(description: "the classes of client addresses in \(path) can't be used: \(error)")
-        }
+extension ClientClassFile {
+    init(in runtimeDirectory: String) {
+        self.init("\(runtimeDirectory)/\(ClientClasses.fileName)", ClientClasses.init)
     }
 
-    private mutating func classes() throws(ClientClasses.Unusable) -> ClientClasses {
-        var status = stat()
-        guard stat(path, &status) == 0 else {
-            throw .init(description: SystemError(call: "stat", code: errno).reason)
-        }
-        let stamp = [
-            Int(truncatingIfNeeded: status.st_ino), status.st_size, status.st_ctim.tv_sec,
-            status.st_ctim.tv_nsec,
-        ]
-        if let known, known.stamp == stamp { return try known.classes.get() }
-        let text: String
-        do {
-            text = try Files.readText(path, limit: ClientClasses.mostBytes)
+    mutating func alias(of client: SocketAddress) throws(UnusableFile) -> [UInt8] {
+        do throws(UnusableFile) {
+            if let alias = try value().alias(of: client) { return alias }
+            throw UnusableFile("no line covers \(client.host)")
         } catch {
-            throw .init(description: error.reason)
+            throw UnusableFile("the classes of client addresses in \(path) can't be used: \(error)")
         }
-        let classes = Result { () throws(ClientClasses.Unusable) in try ClientClasses(text) }
-        known = (stamp, classes)
-        return try classes.get()
     }
 }

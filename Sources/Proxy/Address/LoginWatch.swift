@@ -56,9 +56,9 @@ struct LoginWatch {
 
 extension Session {
     /// Looks at what was just read from the server.
-    func watchLogin() {
+    func watchLogin(_ bytes: [UInt8]) {
         guard gate?.tls.isAnswered != false else { return }
-        switch login?.take(toClient.pending) {
+        switch login?.take(bytes) {
         case .open, nil: break
         case .over: login = nil
         case .failed(let state): reportLogin([("sqlstate", state)])

@@ -27,6 +27,8 @@ final class CancelHandler: @unchecked Sendable {
     }
 
     let loop: EventLoop
+    /// Any thread may use these.
+    let keys = CancelKeys()
     var workers: [Worker] = []
     weak var control: ControlSocket?
     private var warning = ThrottledWarning()

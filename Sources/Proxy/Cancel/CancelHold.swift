@@ -38,10 +38,8 @@ extension Session {
     ///
     /// Both ends count: the kernel gives the same port to connections that lead to different places.
     func isThat(_ connection: ServerConnection) -> Bool {
-        guard stage == .relaying, !packet.isCancel, let server, serverAddress == connection.server else {
-            return false
-        }
-        return Sockets.localAddress(server.fd) == connection.client
+        stage == .relaying && !packet.isCancel && serverAddress == connection.server
+            && seenAs == connection.client
     }
 
     func beginCancelHold(under epoch: UInt64) {

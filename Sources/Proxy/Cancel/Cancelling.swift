@@ -5,9 +5,13 @@ extension Session {
     func cancel(_ request: CancelRequest) {
         wantClient([])
         received = CancelRequest.packet(received, passedOn: false)
-        // Another proxy passes on only what is meant for the primary.
-        cancelling = request.isPassedOn ? worker.openPrimary.map { [$0] } ?? [] : worker.cancellable
-        cancelNext(request)
+        translate(request) { session, request in
+            let worker = session.worker
+            // Another proxy passes on only what is meant for the primary.
+            session.cancelling =
+                request.isPassedOn ? worker.openPrimary.map { [$0] } ?? [] : worker.cancellable
+            session.cancelNext(request)
+        }
     }
 
     /// Turns to the next server that could be meant.

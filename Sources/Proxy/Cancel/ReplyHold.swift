@@ -75,11 +75,9 @@ extension Session {
     }
 
     fileprivate func endHold(_ id: UInt64, touchedPorts ports: Set<UInt16>?) {
-        guard let epoch = holds.removeValue(forKey: id), let server else { return }
+        guard let epoch = holds.removeValue(forKey: id), server != nil else { return }
         heldReply?.holds.remove(id)
-        let isTouched =
-            ports.map { !$0.isEmpty && Sockets.localAddress(server.fd)?.port.map($0.contains) != false }
-            ?? true
+        let isTouched = ports.map { !$0.isEmpty && seenAs?.port.map($0.contains) != false } ?? true
         if isTouched {
             if cancelHold == nil, heldReply != nil { cutUnlessReplicated() }
             beginCancelHold(under: epoch)

@@ -9,13 +9,14 @@ protocol ControlSocketDelegate: AnyObject {
     func take(hasAgent: Bool)
     func state(of directive: ProxyDirective) -> ProxyState
     func listClients(_ done: @escaping ([ProxiedClient]) -> Void)
+    func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void)
 }
 
 /// The socket on which agents send directives: a unix socket with one line per packet, for our own user and
 /// root.
 ///
 /// Only the directives of the agent with the newest session count. Any other peer may only ask for the state
-/// and the clients.
+/// and the clients, and give orders for the sessions with the present primary.
 final class ControlSocket {
     private let listener: Int32
     private let path: String
@@ -26,6 +27,8 @@ final class ControlSocket {
     private var connections: Set<Int32> = []
     /// The list of clients that each connection is reading.
     private var listings: [Int32: [ProxiedClient]] = [:]
+    /// The number of the order that each connection waits for.
+    private var orders: [Int32: UInt64] = [:]
     /// The connection whose directives count.
     private var agent: Int32?
     private var questions: [UInt64: (ProxyAnswer?) -> Void] = [:]
@@ -115,7 +118,7 @@ final class ControlSocket {
         loop.unwatch(fd)
         close(fd)
         connections.remove(fd)
-        listings[fd] = nil
+        (listings[fd], orders[fd]) = (nil, nil)
         guard agent == fd else { return }
         agent = nil
         delegate.take(hasAgent: false)
@@ -139,11 +142,21 @@ final class ControlSocket {
         case .readDirective(let directive) where fd == agent: delegate.take(directive, for: .reads)
         case .hop(let settings) where fd == agent: take(settings)
         case .askClients(let start): sendClients(from: start, to: fd)
+        case .order(let order): take(order, from: fd)
         case .directive, .readDirective, .hop:
             send(.refused("another agent gives the orders, or none has said hello"), to: fd)
         case .answer(let id, let answer) where fd == agent: questions.removeValue(forKey: id)?(answer)
-        case .welcome, .refused, .ignored, .state, .clients, .ask, .answer:
+        case .welcome, .refused, .ignored, .state, .clients, .tally, .ask, .answer:
             send(.refused("an answer was not asked for"), to: fd)
+        }
+    }
+
+    private func take(_ order: SessionOrder, from fd: Int32) {
+        lastQuestion += 1
+        let number = lastQuestion
+        orders[fd] = number
+        delegate.take(order) { [weak self] tally in
+            if self?.orders[fd] == number { self?.send(.tally(tally), to: fd) }
         }
     }
 

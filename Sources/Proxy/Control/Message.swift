@@ -12,6 +12,7 @@ internal import Platform
 ///     answer <id> <answer>               agent
 ///     state                              anybody: how are you?
 ///     list <start>                       anybody; answered `clients <client> …`, at the end without any
+///     sessions step= epoch= timeout=     see `SessionOrder`; answered `tally key=value …`
 ///     welcome | refused <why> | ignored <why> | state key=value …
 enum Message: Equatable {
     case hello(session: UInt64, cluster: String)
@@ -22,6 +23,8 @@ enum Message: Equatable {
     case hop(HopSettings)
     case askClients(from: Int)
     case clients([ProxiedClient])
+    case order(SessionOrder)
+    case tally(SessionTally)
     case askState
     case welcome
     case refused(String)
@@ -74,6 +77,12 @@ enum Message: Equatable {
             let (id, answer) = Self.split(rest)
             guard let id = UInt64(id), let answer = ProxyAnswer(answer) else { return nil }
             self = .answer(id: id, answer)
+        case "sessions":
+            guard let order = SessionOrder(rest) else { return nil }
+            self = .order(order)
+        case "tally":
+            guard let tally = SessionTally(rest) else { return nil }
+            self = .tally(tally)
         case "state" where rest.isEmpty: self = .askState
         case "state":
             guard let state = ProxyState(fields: Fields(rest)) else { return nil }
@@ -96,6 +105,8 @@ enum Message: Equatable {
         case .readDirective(let directive): "reads \(Message.directive(directive).text)"
         case .ask(let id, let question): "ask \(id) \(question.text)"
         case .answer(let id, let answer): "answer \(id) \(answer.text)"
+        case .order(let order): "sessions \(order.text)"
+        case .tally(let tally): "tally \(tally.text)"
         case .askState: "state"
         case .welcome: "welcome"
         case .refused(let why): "refused \(why)"
@@ -154,7 +165,7 @@ extension ProxyRoute {
         let target = ProxyTarget(epoch: epoch, address: address)
         self.init(target: target, validUntil: validUntil, cutAfter: cutAfter)
         (clusterID, replicationRole) = (fields["cluster_id"], fields["replication_role"])
-        relaysReplication = fields["replication"] == "relay"
+        (relaysReplication, keepsSessions) = (fields["replication"] == "relay", fields["sessions"] == "keep")
         (member, proxy) = (fields["member"], fields["proxy"].flatMap { SocketAddress($0) })
         others = (fields["others"] ?? "").split(separator: ",").compactMap { SocketAddress(String($0)) }
         peerProxies = fields["proxies"]?.split(separator: ",").compactMap { SocketAddress(String($0)) }
@@ -174,6 +185,7 @@ extension ProxyRoute {
         {
             text += " proxies=\(peers)"
         }
+        if keepsSessions { text += " sessions=keep" }
         if relaysReplication { text += " replication=relay" }
         if let replicationRole { text += " replication_role=\(replicationRole)" }
         return text

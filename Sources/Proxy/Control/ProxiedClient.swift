@@ -1,4 +1,3 @@
-internal import Glibc
 public import Platform
 
 /// One session that a proxy has with the primary.
@@ -33,50 +32,9 @@ extension ProxiedClient {
     }
 }
 
-/// Fetches a proxy's sessions packet by packet, on a connection of its own, so that no directive waits.
-public final class ProxiedClientFetch {
-    private let loop: EventLoop
-    private let fd: Int32
-    private let deadline: Int64
-    private let done: ([ProxiedClient]?) -> Void
-    private var clients: [ProxiedClient] = []
-
-    /// - Parameter done: called on the loop; with nil when the proxy gives no whole list by the deadline.
-    public static func run(
-        in runtimeDirectory: String, on loop: EventLoop, until deadline: Int64,
-        _ done: @escaping ([ProxiedClient]?) -> Void
-    ) {
-        let path = ProxyServer.socketPath(runtimeDirectory)
-        guard let fd = try? Sockets.connect(to: .unix(path), kind: .packets) else { return done(nil) }
-        ProxiedClientFetch(loop: loop, fd: fd, deadline: deadline, done: done).ask()
-    }
-
-    private init(loop: EventLoop, fd: Int32, deadline: Int64, done: @escaping ([ProxiedClient]?) -> Void) {
-        (self.loop, self.fd, self.deadline, self.done) = (loop, fd, deadline, done)
-    }
-
-    private func ask() {
-        guard case .bytes = try? Sockets.write(fd, Message.askClients(from: clients.count).text.utf8) else {
-            return finish(nil)
-        }
-        loop.once(fd, .read, until: deadline) { [self] isReady in
-            guard isReady, let packet = Sockets.take(from: fd, atMost: Message.limit),
-                case .clients(let page) = Message(String(decoding: packet, as: UTF8.self))
-            else { return finish(nil) }
-            clients += page
-            if page.isEmpty { finish(clients) } else { ask() }
-        }
-    }
-
-    private func finish(_ result: [ProxiedClient]?) {
-        close(fd)
-        done(result)
-    }
-}
-
 extension Session {
     /// This session's end of its connection to the server.
-    var seenAs: SocketAddress? { server.flatMap { Sockets.localAddress($0.fd) } }
+    var seenAs: SocketAddress? { relayedFrom ?? server.flatMap { Sockets.localAddress($0.fd) } }
 }
 
 extension Worker {

@@ -177,7 +177,8 @@ public final class ProxyClient {
                 // A restarted proxy may ask under the same number, and must not get an old answer.
                 if self?.connections == asked { self?.answer(id, answer) }
             }
-        case .hello, .directive, .readDirective, .hop, .askClients, .clients, .askState, .answer, nil:
+        case .hello, .directive, .readDirective, .hop, .askClients, .clients, .order, .tally, .askState,
+            .answer, nil:
             lost("the proxy sent a message that this agent does not understand")
         }
     }

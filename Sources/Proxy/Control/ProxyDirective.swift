@@ -37,6 +37,8 @@ public struct ProxyRoute: Hashable, Sendable {
     public var peerProxies: [SocketAddress]?
     /// The access rules depend on addresses, so a session must reach Postgres from its client's alias.
     public var keepsAddresses = false
+    /// The proxy follows new sessions, so that they can move to the next primary.
+    public var keepsSessions = false
     /// The member that has the target.
     public var member: String?
     /// That member's proxy; nil when it is this one or is turned off.

@@ -17,6 +17,12 @@ public struct ProxyState: Hashable, Sendable {
     public var accepted: UInt64 = 0
     public var refused: [RefusalKind: UInt64] = [:]
     public var cut: UInt64 = 0
+    /// Sessions that the proxy follows now, and those of them that are between two primaries.
+    public var kept = 0
+    public var moving = 0
+    /// Since the start: sessions that moved, and those that could not.
+    public var moved: UInt64 = 0
+    public var ended: [SessionObstacle: UInt64] = [:]
     public var bytesToServer: UInt64 = 0
     public var bytesToClient: UInt64 = 0
     /// Why clients are held; nil while they are routed.
@@ -35,6 +41,12 @@ extension ProxyState {
         ]
         for kind in RefusalKind.allCases {
             if let count = refused[kind] { pairs.append((Self.key(kind), "\(count)")) }
+        }
+        if kept > 0 || moved > 0 {
+            pairs += [("kept", "\(kept)"), ("moving", "\(moving)"), ("moved", "\(moved)")]
+        }
+        for kind in SessionObstacle.allCases {
+            if let count = ended[kind] { pairs.append(("ended_\(kind.rawValue)", "\(count)")) }
         }
         if let epoch { pairs.append(("epoch", "\(epoch)")) }
         if let host { pairs.append(("host", host)) }
@@ -56,6 +68,9 @@ extension ProxyState {
         validForMilliseconds = fields.number("valid_for_ms") ?? 0
         accepted = fields.number("accepted") ?? 0
         for kind in RefusalKind.allCases { refused[kind] = fields.number(Self.key(kind)) }
+        for kind in SessionObstacle.allCases { ended[kind] = fields.number("ended_\(kind.rawValue)") }
+        (kept, moving) = (fields.number("kept") ?? 0, fields.number("moving") ?? 0)
+        moved = fields.number("moved") ?? 0
         cut = fields.number("cut") ?? 0
         bytesToServer = fields.number("bytes_to_server") ?? 0
         bytesToClient = fields.number("bytes_to_client") ?? 0

@@ -21,6 +21,10 @@ public struct ProxyQuestion: Hashable, Sendable {
         case touched(since: UInt64)
         /// From agent to agent, under any epoch: on which port does your proxy listen?
         case port
+        /// May a session of this role, in hexadecimal, go on here after the primary of an earlier epoch?
+        case admission(role: String, since: UInt64)
+        /// This is answered when so many groups of listeners have arrived, or are not waited for any more.
+        case barrier(groups: Int, arrived: UInt64?)
     }
 
     /// The epoch of the primary that is meant. No other primary may answer.
@@ -47,6 +51,12 @@ public struct ProxyQuestion: Hashable, Sendable {
             guard let mark = UInt64(words[2]) else { return nil }
             self.init(epoch: epoch, .touched(since: mark))
         case ("port", 2): self.init(epoch: epoch, .port)
+        case ("admission", 4):
+            guard let since = UInt64(words[3]) else { return nil }
+            self.init(epoch: epoch, .admission(role: words[2], since: since))
+        case ("barrier", 4):
+            guard let groups = Int(words[2]) else { return nil }
+            self.init(epoch: epoch, .barrier(groups: groups, arrived: UInt64(words[3])))
         default: return nil
         }
     }
@@ -57,6 +67,9 @@ public struct ProxyQuestion: Hashable, Sendable {
         case .mark: "\(epoch) mark"
         case .touched(let mark): "\(epoch) touched \(mark)"
         case .port: "\(epoch) port"
+        case .admission(let role, let since): "\(epoch) admission \(role) \(since)"
+        case .barrier(let groups, let arrived):
+            "\(epoch) barrier \(groups) \(arrived.map(String.init) ?? "-")"
         case .client(let process): "\(epoch) client \(process)"
         case .alone: "\(epoch) alone"
         case .copies: "\(epoch) copies"
@@ -75,6 +88,10 @@ public enum ProxyAnswer: Hashable, Sendable {
     /// The clients' ports as the server sees them; nil for all.
     case touched(Set<UInt16>?)
     case port(Int)
+    /// Where the history leaves the earlier primary's WAL, and the keys of the role's SCRAM verifier.
+    case admission(historyEnd: UInt64?, verifier: String?)
+    /// The asker's listeners are in time if they arrived before any other session was let in.
+    case passed(isInTime: Bool)
 
     public init?(_ text: String) {
         let words = text.split(separator: " ").map(String.init)
@@ -100,6 +117,9 @@ public enum ProxyAnswer: Hashable, Sendable {
         case ("port", 2):
             guard let port = UInt16(words[1]) else { return nil }
             self = .port(Int(port))
+        case ("admission", 2...3):
+            self = .admission(historyEnd: UInt64(words[1]), verifier: words.dropFirst(2).first)
+        case ("passed", 1), ("late", 1): self = .passed(isInTime: words[0] == "passed")
         default: return nil
         }
     }
@@ -114,6 +134,9 @@ public enum ProxyAnswer: Hashable, Sendable {
         case .marked(let mark, let hosts): "marked \(mark)\(Self.text(hosts))"
         case .touched(let ports): "touched\(Self.text(ports?.sorted().map(String.init)))"
         case .port(let port): "port \(port)"
+        case .admission(let end, let verifier):
+            "admission \(end.map(String.init) ?? "-")\(verifier.map { " " + $0 } ?? "")"
+        case .passed(let isInTime): isInTime ? "passed" : "late"
         }
     }
 

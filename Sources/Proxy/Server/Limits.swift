@@ -68,6 +68,31 @@ enum Limit {
     /// Connections to the control socket; agents, and people who ask for the state.
     static let controlConnections = 16
     static let workerStackBytes = 256 * 1024
+
+    // MARK: Kept sessions
+
+    /// The most of a Parse or Bind that is looked at, and of an unnamed statement that has been executed.
+    static let statementBytes = 1 << 20
+    static let executedStatementBytes = 8 * 1024
+    /// The names of custom settings, for each session and each database.
+    static let settingNames = 256
+    static let settingNameBytes = 256
+    /// What a server may answer while a session is read or restored.
+    static let imageBytes = 16 << 20
+    /// How long the images of a survey wait for their switchover.
+    static let imageAge: Int64 = 60_000_000_000
+    /// The sessions of one worker that are read, or restored, at a time while no client waits for them.
+    static let readings = 2
+    static let resumptions = 1
+    /// How long a client may take to ask for `lastval()`, and how often it may under one hold.
+    static let sequenceRead: Int64 = 50_000_000
+    static let sequenceReads = 3
+    /// A session waits at least this long for the next primary, whatever the hold time is.
+    static let shortestMove: Int64 = 10_000_000_000
+    /// The pace at which a worker looks after sessions that move.
+    static let keeperStep: Int64 = 4_000_000
+    /// How long TLS passes through untried after a server has shown a certificate whose key the proxy lacks.
+    static let foreignCertificate: Int64 = 5_000_000_000
 }
 
 /// Counts of the whole process, read by `state`.
@@ -78,6 +103,8 @@ final class Counters: Sendable {
     let cut = Atomic<UInt64>(0)
     /// When an agent was last connected; the largest value while one is.
     let agentSeenAt = Atomic<Int64>(0)
+    let moved = Atomic<UInt64>(0)
+    let ended = Mutex<[SessionObstacle: UInt64]>([:])
     let refused = Mutex<[RefusalKind: UInt64]>([:])
 }
 

@@ -218,8 +218,6 @@ public final class ProxyServer {
 // MARK: Re-exec
 
 extension ProxyServer {
-    var runtimeDirectory: String { options.runtimeDirectory }
-
     private var served: [(entrance: Entrance, worker: Worker)] {
         listenerGroups.flatMap { entrance, group in group.workers.map { (entrance, $0.worker) } }
     }
@@ -313,6 +311,14 @@ extension ProxyServer: ControlSocketDelegate {
         }
     }
 
+    func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void) {
+        let workers = workers.filter { $0.purpose == .writes }
+        guard !workers.isEmpty else { return done(SessionTally()) }
+        FanIn<SessionTally>.run(workers.count, on: loop, { workers[$0].take(order, $1) }) { tallies in
+            done(tallies.reduce(into: SessionTally()) { $0.add($1) })
+        }
+    }
+
     func state(of directive: ProxyDirective) -> ProxyState {
         var state = ProxyState()
         let now = BootClock.now()
@@ -335,6 +341,8 @@ extension ProxyServer: ControlSocketDelegate {
         state.accepted = counters.accepted.load(ordering: .relaxed)
         state.refused = counters.refused.withLock { $0 }
         state.cut = counters.cut.load(ordering: .relaxed)
+        (state.kept, state.moving) = cancelHandler.keys.counts
+        (state.moved, state.ended) = (counters.moved.load(ordering: .relaxed), counters.ended.withLock { $0 })
         for worker in workers {
             state.bytesToServer += worker.traffic.toServer.load(ordering: .relaxed)
             state.bytesToClient += worker.traffic.toClient.load(ordering: .relaxed)

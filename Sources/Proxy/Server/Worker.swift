@@ -27,6 +27,7 @@ final class Worker: @unchecked Sendable {
     private(set) var relaysReplication = false
     private(set) var hopSettings: HopSettings?
     var classes: ClientClassFile
+    private(set) lazy var keeper = SessionKeeper(worker: self)
     /// Why the last attempt to connect failed.
     private var obstacle = ""
     /// The primary is named but refuses or does not answer: one session at a time tries, the rest wait.
@@ -87,9 +88,15 @@ final class Worker: @unchecked Sendable {
         loop.post { [self] in hopSettings = settings }
     }
 
+    func take(_ order: SessionOrder, _ done: @escaping @Sendable (SessionTally) -> Void) {
+        loop.post { [self] in keeper.take(order, done) }
+    }
+
+    private var isPackable: Bool { keeper.isAtRest && sessions.values.allSatisfy(\.canBePacked) }
+
     /// Calls `done` on the worker's thread with whether all sessions can be packed now.
     func askWhetherPackable(_ done: @escaping @Sendable (Bool) -> Void) {
-        loop.post { [self] in done(sessions.values.allSatisfy(\.canBePacked)) }
+        loop.post { [self] in done(isPackable) }
     }
 
     /// Lets go of all sessions without ending them.
@@ -97,7 +104,7 @@ final class Worker: @unchecked Sendable {
     /// - Parameter done: called on our thread, with nil when one can't be packed now; then all go on.
     func pack(_ done: @escaping @Sendable ([SessionRecord]?) -> Void) {
         loop.post { [self] in
-            guard sessions.values.allSatisfy(\.canBePacked) else { return done(nil) }
+            guard isPackable else { return done(nil) }
             let records = sessions.values.map { $0.pack() }
             (sessions, queue, isFailing) = ([:], [], false)
             done(records)
@@ -143,6 +150,7 @@ final class Worker: @unchecked Sendable {
             leaveOtherTargets()
         }
         if purpose == .writes { armCut() }
+        keeper.follow(new)
         if !queue.isEmpty, !isFailing, new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 
@@ -203,6 +211,12 @@ final class Worker: @unchecked Sendable {
     }
 
     func enqueue(_ session: Session) { queue.append(session.id) }
+
+    /// The keeper bars no session any more.
+    func admitWaiting() {
+        isFailing = false
+        wakeAll()
+    }
 
     private func wakeAll() {
         let ids = queue

@@ -3,6 +3,7 @@ internal import Platform
 /// How a session refuses its client.
 extension Session {
     func refuse(_ refusal: Refusal) {
+        if let kept { return kept.giveUp(.loginRefused) }
         release()
         closeServer()
         acceptArrival()

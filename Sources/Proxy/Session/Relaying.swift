@@ -51,18 +51,23 @@ struct Pipe: Equatable, Sendable {
             isBetweenCommands = Self.endsWithReadyForQuery(bytes)
             streak += length
             isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<buffer.count).contains(length)
-            if isHeld {
-                pending = Array(bytes)
-                return .goOn
-            }
-            switch try? Sockets.write(sink, bytes) {
-            case .bytes(length): return .goOn
-            case .bytes(let some): pending = Array(UnsafeRawBufferPointer(rebasing: bytes[some...]))
-            case .wouldBlock: pending = Array(bytes)
-            case .closed, nil: return .broken
-            }
+            return write(bytes, to: sink)
+        }
+    }
+
+    /// Writes what the sink takes now, and keeps the rest.
+    mutating func write(_ bytes: UnsafeRawBufferPointer, to sink: Int32) -> Outcome {
+        if isHeld || isBlocked {
+            pending += bytes
             return .goOn
         }
+        switch try? Sockets.write(sink, bytes) {
+        case .bytes(bytes.count): break
+        case .bytes(let some): pending = Array(UnsafeRawBufferPointer(rebasing: bytes[some...]))
+        case .wouldBlock: pending = Array(bytes)
+        case .closed, nil: return .broken
+        }
+        return .goOn
     }
 
     /// 'Z', the length 5, and one byte for the state of the transaction. Inside TLS it never looks like that.
@@ -112,6 +117,7 @@ extension Session {
 
     /// From now on nothing is said again to another server.
     func startTalking() {
+        if packet == .session, worker.keeper.keeps(self) { kept = KeptSession(plain: self) }
         received = []
         stage = .relaying
     }
@@ -140,6 +146,7 @@ extension Session {
     // MARK: Talking
 
     func relayClient(_ ready: Readiness) {
+        if let kept { return kept.clientReady(ready) }
         guard let server else { return }
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toClient.isBlocked { outcome = toClient.flush(to: client.fd) }
@@ -157,6 +164,7 @@ extension Session {
     }
 
     func relayServer(_ ready: Readiness) {
+        if let kept { return kept.serverReady(ready) }
         guard let server else { return }
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toServer.isBlocked { outcome = toServer.flush(to: server.fd) }
@@ -167,7 +175,7 @@ extension Session {
                 from: server.fd, to: client.fd, through: worker.buffer, count: worker.traffic.toClient)
             if toClient.isHeld {
                 gateServerBytes()
-                watchLogin()
+                watchLogin(toClient.pending)
                 toClient.isHeld = mustHoldReplies && toClient.isBlocked
                 if toClient.isHeld { holdBack() }
                 if outcome == .goOn { outcome = toClient.flush(to: client.fd) }
@@ -201,7 +209,7 @@ extension Session {
         leave()
     }
 
-    private static func interest(reading source: Pipe, writing sink: Pipe) -> Interest {
+    static func interest(reading source: Pipe, writing sink: Pipe) -> Interest {
         var interest: Interest = []
         if !source.isEnding, !source.isBlocked, !source.isResting { interest.insert(.read) }
         if sink.isBlocked, !sink.isHeld { interest.insert(.write) }

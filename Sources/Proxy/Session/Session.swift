@@ -32,9 +32,13 @@ final class Session {
         case challenged(nonce: [UInt8])
         /// The server has a request for encryption, its one byte of answer is awaited.
         case negotiating
+        /// The proxy shakes hands with the server, to learn its certificates.
+        case handshaking
         /// The server has a plain client's first packet, and neither of the two has said more.
         case greeting
         case relaying
+        /// A kept session is between two primaries, and does not look for a server yet.
+        case detached
         /// The client will be turned away once it asks without encryption, so that it understands the answer.
         case refusing(Refusal)
         /// The client has been told; what it still sends is thrown away until it closes.
@@ -79,9 +83,17 @@ final class Session {
     var cancelled: ServerConnection?
     /// Servers that this one's cancel may be for and has not been to.
     var cancelling: [ProxyTarget] = []
+    var kept: KeptSession?
+    /// These are set where the proxy ends TLS.
+    var clientTLS: TLSLeg?
+    var serverTLS: TLSLeg?
+    /// The proxy has tried to end this session's TLS, and can't.
+    var passesTLS = false
+    /// What the server sees of a connection that a relay has, since an upgrade.
+    var relayedFrom: SocketAddress?
     private var timer: TimerID?
     /// Set when the client first had to wait.
-    private(set) var holdUntil: Int64?
+    var holdUntil: Int64?
 
     var isWaiting: Bool { stage == .waiting }
     /// A part of the client's next packet is kept, and the rest is awaited.
@@ -109,7 +121,7 @@ final class Session {
         if received.count < Limit.handshakeBytes { wantClient(.read) }
     }
 
-    private func awaitStartup() {
+    func awaitStartup() {
         setTimer(BootClock.now() + Limit.startup) { session in
             session.worker.count(.silent)
             session.end()
@@ -121,6 +133,8 @@ final class Session {
         setTimer(nil)
         if stage != .signalling { withdrawCancel() }
         wantClient([])
+        dropKept()
+        closeTLS(clientTLS.take(), on: client.fd, after: toClient)
         close(client.fd)
         closeServer()
         release()
@@ -133,13 +147,17 @@ final class Session {
     ///
     /// - Returns: true when the session was cut, false when it can wait for the next primary.
     func leaveTarget() -> Bool {
+        if let kept {
+            kept.loseServer()
+            return self.kept == nil
+        }
         switch stage {
         case .relaying:
             worker.counters.cut.add(1, ordering: .relaxed)
             sayFarewell()
             end()
             return true
-        case .connecting, .introducing, .negotiating, .greeting:
+        case .connecting, .introducing, .negotiating, .handshaking, .greeting:
             closeServer()
             // This ends a cancel, because the session that it means is gone.
             hold()
@@ -147,7 +165,7 @@ final class Session {
         case .cancelling, .signalling:
             end()
             return false
-        case .startup, .challenged, .waiting, .refusing, .leaving:
+        case .startup, .challenged, .waiting, .detached, .refusing, .leaving:
             closeServer()
             return false
         }
@@ -163,6 +181,7 @@ final class Session {
     // MARK: The client
 
     private func clientReady(_ ready: Readiness) {
+        if let kept { return kept.clientReady(ready) }
         switch stage {
         case .relaying: relayClient(ready)
         case .greeting:
@@ -170,8 +189,9 @@ final class Session {
             relayClient(ready)
         case .leaving: discard()
         // A client may close when it has said what it wants cancelled.
-        case .cancelling, .signalling: wantClient([])
-        case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .refusing:
+        case .cancelling, .signalling, .detached: wantClient([])
+        case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .handshaking,
+            .refusing:
             readHandshake()
         }
     }
@@ -197,8 +217,8 @@ final class Session {
         case .startup: examineStartup()
         case .refusing(let refusal): answer(refusal)
         case .challenged(let nonce): examineHeader(nonce: nonce)
-        case .cancelling, .signalling, .waiting, .connecting, .introducing, .negotiating, .greeting,
-            .relaying, .leaving:
+        case .cancelling, .signalling, .waiting, .connecting, .introducing, .negotiating, .handshaking,
+            .greeting, .relaying, .detached, .leaving:
             break
         }
     }
@@ -219,6 +239,7 @@ final class Session {
             if packet.kind == .kerberosRequest { return refuseKerberos() }
             if packet.kind == .replication { return refuse(.replication) }
             if case .cancel(let request) = packet.kind { return cancel(request) }
+            if packet.kind == .keyLookup { return answerLookup() }
             if case .hold(let request) = packet.kind { return serve(request) }
             if server != nil { return serverConnected() }
             stage = .waiting
@@ -236,107 +257,15 @@ final class Session {
     /// - Returns: false when the client does not take the answer; then the session has ended.
     func answerRequest(_ request: StartupPacket.Kind, _ byte: UInt8 = UInt8(ascii: "N")) -> Bool {
         received.removeFirst(8)
-        answeredRequests.append(request)
-        if (try? Sockets.write(client.fd, [byte])) == .bytes(1) { return true }
+        if answeredRequests.contains(request) {
+            // The client has begun its handshake already, with a proxy that passes it through after all.
+            if byte == UInt8(ascii: "S") { return true }
+        } else {
+            answeredRequests.append(request)
+            if (try? Sockets.write(client.fd, [byte])) == .bytes(1) { return true }
+        }
         end()
         return false
-    }
-
-    // MARK: Waiting
-
-    /// Goes to the primary if there is one, else waits.
-    ///
-    /// - Parameter asProbe: tries although the last attempt of another session failed.
-    func tryConnect(asProbe: Bool = false) {
-        guard isWaiting else { return }
-        if let arrival { return connectArrived(arrival) }
-        let now = BootClock.now()
-        guard let target = worker.directive.target(forNewSessionsAt: now), asProbe || !worker.isFailing else {
-            return hold()
-        }
-        self.target = target
-        if let pooler = pooler(beside: target) { return connect(to: pooler) }
-        if case .route(let route) = worker.directive, route.keepsAddresses {
-            return connect(keepingAddressBy: route)
-        }
-        connect(to: target.address)
-    }
-
-    func connect(to address: SocketAddress) {
-        serverAddress = address
-        do {
-            try awaitConnection(try Sockets.connect(to: address))
-        } catch {
-            connectFailed("\(error)")
-        }
-    }
-
-    func awaitConnection(_ fd: Int32) throws(SystemError) {
-        server = Endpoint(fd: fd)
-        try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
-        stage = .connecting
-        let limit = BootClock.now() + Limit.connect
-        setTimer(min(limit, holdUntil ?? .max)) { session in
-            // The end of the hold time says nothing of the server, and must not replace what is known of it.
-            if BootClock.now() < limit { return session.giveUpHolding() }
-            let address = session.serverAddress.map { "\($0)" } ?? ""
-            let text = "\(address): no answer within \(Limit.connect / 1_000_000_000) s"
-            session.connectFailed("\(SystemError(call: "connect", code: ETIMEDOUT, detail: text))")
-        }
-        wantServer(.write)
-    }
-
-    func connectFailed(_ error: String) {
-        if arrival != nil { return decline(error) }
-        if case .cancel(let request) = packet {
-            withdrawCancel()
-            return cancelNext(request)
-        }
-        closeServer()
-        // This comes first, so that the retry finds this session waiting.
-        hold()
-        worker.connectFailed(error)
-    }
-
-    private func hold() {
-        if packet.isCancel { return end() }
-        if arrival != nil { return decline("the primary has changed") }
-        if holdUntil == nil {
-            let limit = worker.options.holdLimit
-            if worker.counters.held.add(1, ordering: .relaxed).newValue > limit {
-                worker.counters.held.subtract(1, ordering: .relaxed)
-                let why = "\(limit) clients are waiting already"
-                return refuse(.nowhere(worker.purpose, why, kind: .crowded))
-            }
-            holdUntil = BootClock.now() + worker.options.holdTime
-        }
-        stage = .waiting
-        worker.enqueue(self)
-        setTimer(holdUntil) { $0.giveUpHolding() }
-    }
-
-    /// A hold for an upgrade goes on while there is an agent to end it, or one may be restarting.
-    private func giveUpHolding() {
-        let (reason, time) = (worker.holdReason, worker.options.holdTime)
-        let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
-        guard reason == ProxyDirective.patientReason, time > 0, hasAgent else {
-            return refuse(.nowhere(worker.purpose, reason))
-        }
-        holdUntil = BootClock.now() + time
-        setTimer(holdUntil) { $0.giveUpHolding() }
-    }
-
-    /// Resumes a hold that began in another worker or before a re-exec.
-    func goOnHolding(until end: Int64) {
-        holdUntil = end
-        worker.counters.held.add(1, ordering: .relaxed)
-    }
-
-    /// Stops counting the session as held.
-    func release() {
-        if holdUntil == nil { return }
-        holdUntil = nil
-        worker.counters.held.subtract(1, ordering: .relaxed)
     }
 
     // MARK: The server
@@ -357,12 +286,13 @@ final class Session {
             serverConnected()
         case .introducing: readIntroduction()
         case .negotiating: readEncryptionAnswer()
+        case .handshaking: readServerHandshake()
         case .greeting: peekFirstReply()
         case .signalling: readSignalled()
         case .relaying: relayServer(ready)
         // A server that speaks or closes before it was asked has nothing for the client.
         case .startup: closeServer()
-        case .cancelling, .challenged, .waiting, .refusing, .leaving: break
+        case .cancelling, .challenged, .waiting, .detached, .refusing, .leaving: break
         }
     }
 
@@ -398,6 +328,8 @@ final class Session {
     }
 
     private func answered(_ byte: UInt8) {
+        if byte == UInt8(ascii: "S"), kept != nil || worker.keeper.endsTLS(of: self) { return shakeHands() }
+        if let kept { return kept.giveUp(.loginRefused) }
         guard answerRequest(.encryptionRequest, byte) else { return }
         // The server accepted encryption or sent an error. Either way the rest is between client and server.
         if byte != UInt8(ascii: "N") {
@@ -417,23 +349,29 @@ final class Session {
     }
 
     private func startRelaying(after sent: Int = 0) {
+        if let kept { return kept.logIn(after: sent) }
         if isPooled || leg == .hop { gate = nil } else { login = LoginWatch(isEncrypted: gate != nil) }
-        release()
-        setTimer(nil)
-        toServer = Pipe()
+        beginTalk()
         toServer.pending = sent == 0 ? received : Array(received[sent...])
         if isGreeting { stage = .greeting } else { startTalking() }
         if gate != nil { gateClientBytes() }
         relayServer(.write)
     }
 
+    func beginTalk() {
+        release()
+        setTimer(nil)
+        (toServer, stage) = (Pipe(), .relaying)
+    }
+
     func closeServer() {
         abandonGate()
         concludeLogin()
         (holds, heldReply, leg, introduction) = ([:], nil, .direct, nil)
-        target = nil
+        (target, relayedFrom) = (nil, nil)
         guard let server else { return }
         wantServer([])
+        closeTLS(serverTLS.take(), on: server.fd, after: toServer)
         close(server.fd)
         self.server = nil
     }

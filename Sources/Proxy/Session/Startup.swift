@@ -1,8 +1,6 @@
 internal import Platform
 
 /// The first packet of a client, read just far enough to know what to do with it.
-///
-/// Everything after it is opaque: the proxy neither decrypts nor understands what it relays.
 struct StartupPacket: Equatable {
     enum Kind: Equatable {
         /// SSLRequest: the client waits for one byte before it goes on.
@@ -12,6 +10,8 @@ struct StartupPacket: Equatable {
         case cancel(CancelRequest)
         /// From another proxy.
         case hold(HoldRequest)
+        /// From another proxy, which has a cancel for a session that may have moved.
+        case keyLookup
         /// From another proxy, which brings a client of that port.
         case hop(ProxyPurpose)
         case session
@@ -38,6 +38,7 @@ struct StartupPacket: Equatable {
     private static let tlsHandshake: UInt8 = 0x16
     private static let sslCode: UInt32 = 80_877_103
     private static let gssCode: UInt32 = 80_877_104
+    static let sslRequest = [8, sslCode].flatMap(\.bigEndianBytes)
 
     let kind: Kind
     /// Bytes of the packet, its length word included; for `.tls` all that has come.
@@ -76,6 +77,9 @@ struct StartupPacket: Equatable {
             return .packet(
                 StartupPacket(kind: .hold(HoldRequest(epoch: long(8), mark: long(16))), length: length))
         }
+        if code == CancelRequest.lookupCode {
+            return .packet(StartupPacket(kind: .keyLookup, length: length))
+        }
         if isCancel {
             let request = CancelRequest(
                 process: Int32(bitPattern: uint32(bytes, at: 8)),
@@ -94,6 +98,13 @@ struct StartupPacket: Equatable {
         parameters(bytes[8..<Int(uint32(bytes, at: 0))]).contains { name, value in
             name == "user" && value.utf8.prefix(63).elementsEqual(role.utf8)
         }
+    }
+
+    /// What a session's packet says of a parameter. The server takes the last of several.
+    static func value(of name: String, in bytes: [UInt8]) -> [UInt8]? {
+        let texts = bytes.dropFirst(8).split(separator: 0, omittingEmptySubsequences: false)
+        return stride(from: 0, to: texts.count - 1, by: 2).prefix { !texts[$0].isEmpty }
+            .last { texts[$0].elementsEqual(name.utf8) }.map { Array(texts[$0 + 1]) }
     }
 
     private static func uint32(_ bytes: [UInt8], at offset: Int) -> UInt32 {
@@ -127,12 +138,18 @@ struct CancelRequest: Equatable {
     /// The proxies' own code for the same packet: another proxy has looked for the session and sends the
     /// cancel to its machine.
     static let passedOnCode: UInt32 = 80_877_198
-    fileprivate static let codes = [code, passedOnCode]
+    static let lookupCode: UInt32 = 80_877_201
+    fileprivate static let codes = [code, passedOnCode, lookupCode]
     /// Length, code, process, and a secret of at least four bytes.
     fileprivate static let shortest = 16
 
     let process: Int32
     let isPassedOn: Bool
+
+    /// - Parameter key: the process and the secret.
+    static func packet(key: [UInt8], code: UInt32) -> [UInt8] {
+        [UInt32(key.count + 8), code].flatMap(\.bigEndianBytes) + key
+    }
 
     /// The packet with its code exchanged.
     static func packet(_ bytes: [UInt8], passedOn: Bool) -> [UInt8] {

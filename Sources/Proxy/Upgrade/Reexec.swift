@@ -45,12 +45,12 @@ final class Reexec {
     /// a cancel.
     private func attempt(_ program: String) {
         server.pack { [self] upgradeState in
-            if let upgradeState {
+            if var upgradeState {
                 Log.notice(
                     "the proxy replaces itself with the binary on disk",
                     [("sessions", "\(upgradeState.sessions.count)")])
                 Log.flush()
-                let error = upgradeState.hand(to: program, in: server.runtimeDirectory)
+                let error = upgradeState.hand(to: program)
                 Log.error("the proxy can't execute its new binary, and continues with the old: \(error)")
                 server.unpack(upgradeState)
                 giveUpAt = nil

@@ -21,6 +21,7 @@ struct SessionRecord: Equatable, Sendable {
     var received: [UInt8] = []
     var holdUntil: Int64?
     var server: Server?
+    var kept: KeptRecord?
 
     init(client: Int32) { self.client = client }
 
@@ -49,6 +50,7 @@ struct SessionRecord: Equatable, Sendable {
                 ]
             }
         }
+        pairs += kept?.pairs(&payload) ?? []
         return pairs.map { "\($0)=\($1)" }.joined(separator: " ")
     }
 
@@ -78,6 +80,9 @@ struct SessionRecord: Equatable, Sendable {
                 believedFrom: fields.number("believed_from") ?? .max)
         }
         self.server = server
+        guard fields["startup"] != nil else { return }
+        guard let kept = KeptRecord(fields, payload) else { return nil }
+        self.kept = kept
     }
 
     private static func pairs(
@@ -104,12 +109,18 @@ extension Session {
     /// This is false while the session is in a state that a record cannot describe, which is over within
     /// seconds.
     var canBePacked: Bool {
-        switch stage {
-        case .startup, .waiting, .introducing, .negotiating: true
+        if let kept {
+            let isSettled = kept.transcript.isLoggedIn && !kept.transcript.isCollecting && kept.unsent.isEmpty
+            guard kept.phase == .relaying, isSettled else { return false }
+        }
+        // A record would have the request for TLS answered twice.
+        if passesTLS, stage != .relaying { return false }
+        return switch stage {
+        case .startup, .waiting, .introducing, .negotiating, .handshaking: true
         case .connecting: !packet.isCancel
         case .relaying, .greeting:
             gate == nil && holds.isEmpty && !toServer.isHeld && !toClient.isHeld && serverAddress != nil
-        case .challenged, .cancelling, .signalling, .refusing, .leaving: false
+        case .challenged, .cancelling, .signalling, .detached, .refusing, .leaving: false
         }
     }
 
@@ -123,6 +134,8 @@ extension Session {
                 fd: server.fd, target: target, serverAddress: serverAddress, toServer: toServer,
                 toClient: toClient,
                 cancelHold: cancelHold)
+            record.kept = kept.map(KeptRecord.init)
+            dropKept()
             wantServer([])
         } else {
             record.received = received
@@ -147,6 +160,10 @@ extension Session {
         (target, serverAddress, cancelHold) = (packed.target, packed.serverAddress, packed.cancelHold)
         (toServer, toClient) = (packed.toServer, packed.toClient)
         stage = .relaying
-        relayServer([])
+        guard let record = record.kept else { return relayServer([]) }
+        kept = KeptSession(record, of: self)
+        // The end of a stream may have waited behind bytes that a relay has now.
+        kept?.clientReady(.write)
+        kept?.serverReady(.write)
     }
 }

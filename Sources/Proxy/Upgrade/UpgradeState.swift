@@ -125,26 +125,21 @@ struct UpgradeState {
 
     // MARK: From one program to the next
 
-    /// This variable names the descriptor of an unlinked file, which no other process can find and which goes
-    /// when it is closed.
+    /// This variable names the descriptor of a file in memory, which goes when it is closed.
     private static let variable = "MATRIARCH_PROXY_LEGACY"
 
     /// Executes `program`, which finds all descriptors and this state.
     ///
-    /// - Returns: why the exec failed; then nothing has changed.
-    func hand(to program: String, in runtimeDirectory: String) -> SystemError {
-        let path = runtimeDirectory + "/proxy.legacy"
-        unlink(path)
-        defer { unlink(path) }
+    /// - Returns: why the exec failed; then this state can be unpacked.
+    mutating func hand(to program: String) -> SystemError {
+        let file: Int32
         do throws(SystemError) {
-            _ = try Files.append(path, bytes)
+            try leaveTLSToRelay()
+            file = try Files.inMemory(bytes)
         } catch {
             return error
         }
-        let file = open(path, O_RDONLY)
-        if file < 0 { return SystemError(call: "open", code: errno, detail: path) }
         defer { close(file) }
-        unlink(path)
         setenv(Self.variable, "\(file)", 1)
         for fd in descriptors { _ = fcntl(fd, F_SETFD, 0) }
         let error = ChildProcess.become(program, [program] + CommandLine.arguments.dropFirst())

@@ -85,6 +85,7 @@ extension Node {
         if founders.allSatisfy({ $0.id == me || bootstrap.knowsSecurity($0.id) }) {
             (document.security, document.hasPeerOperator) = (firstSecurity, true)
             (document.isTuned, document.diskReadOnlyAt) = (settings.wantsTuning, settings.diskReadOnlyAt)
+            document.keepsSessions = settings.keepsSessions
         }
         let proposal = BootstrapProposal(document: document, proposer: me)
         bootstrap.agree(to: proposal)

@@ -67,7 +67,7 @@ extension Node {
         guard let record = document.member(me), record.instance == instance else {
             return TemporaryUnfitness.noMember.rawValue
         }
-        if record.kind == .witness { return "a witness" }
+        if record.kind == .witness { return "a \(record.kindName)" }
         // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
@@ -139,7 +139,7 @@ extension Node {
     /// Why this member could not be promoted as it stands.
     var unpromotable: String? {
         if let member = document?.member(me) {
-            if member.kind == .witness { return "a witness" }
+            if member.kind == .witness { return "a \(member.kindName)" }
             if member.neverLeads, !isAlone, document?.isNamed(me) != true { return "tagged nofailover" }
             if member.region != document?.primaryRegion { return "not in the primary region" }
         }

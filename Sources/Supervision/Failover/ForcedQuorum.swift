@@ -34,7 +34,9 @@ extension Node {
     mutating func judgeNewGeneration(
         in wanted: String?, without told: [MemberID]?, _ consent: Consent?
     ) -> CommandAnswer {
-        guard !rollback.isRolledBack, isMember(identity), let known = raft.hard.accepted?.document,
+        // A proxy may have missed a longer lease, under which the others still write.
+        guard !rollback.isRolledBack, isMember(identity), !settings.member.isProxy,
+            let known = raft.hard.accepted?.document,
             known.systemIdentifier != nil
         else {
             return .refused(
@@ -144,7 +146,7 @@ extension Node {
         let able = willing.filter { isFit($0.id) } + willing.filter { !isFit($0.id) }
         let barred = whole.filter { $0.kind == .data && $0.neverLeads }
         guard !able.isEmpty || !barred.isEmpty else { return rest }
-        let pool = able + barred + there.filter { $0.kind == .witness }
+        let pool = able + barred + there.filter { $0.kind == .witness && !$0.isProxy }
         rest.voters = pool.prefix(pool.count.isMultiple(of: 2) ? pool.count - 1 : pool.count).map(\.id)
         rest.syncMembers = able.map(\.id)
         if able.isEmpty {

@@ -67,6 +67,7 @@ public enum EventKind: String, CaseIterable, Sendable {
     case rolledBack = "rolled-back"
     case scheduled = "scheduled"
     case security = "security"
+    case sessionsMoved = "sessions-moved"
     case settingDiffers = "setting-differs"
     case settings = "settings"
     case settingsRefused = "settings-refused"

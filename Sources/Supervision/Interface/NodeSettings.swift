@@ -41,12 +41,13 @@ public struct NodeSettings: Hashable, Sendable {
     public var leastLease: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
-    /// Used only to bootstrap a cluster, like the next four.
+    /// Used only to bootstrap a cluster, like the next five.
     public var wantsTLS = false
     public var isTLSByDefault = false
     public var tlsNames: [String] = []
     public var wantsTuning = false
     public var diskReadOnlyAt: Int?
+    public var keepsSessions = false
     /// The access rules of adopted data, with which a cluster that this node bootstraps begins.
     public var adoptedAccess: AccessPolicy?
 

@@ -111,9 +111,9 @@ extension Node {
     /// Why a member's record may not be changed to `described` now; nil when it may.
     func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
-        if known.kind != described.kind {
-            return "\(known.id) joined as \(known.kind.rawValue): remove it, move its state away and let it "
-                + "join again as \(described.kind.rawValue)"
+        if known.kindName != described.kindName {
+            return "\(known.id) joined as \(known.kindName): remove it, move its state away and let it "
+                + "join again as \(described.kindName)"
         }
         if known.region != described.region, document.primary?.member == known.id, document.members.count > 1
         {

@@ -122,6 +122,7 @@ extension Node {
 
     mutating func judgeVote(for member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
+        if record.isProxy { return .refused("\(member) is a proxy: it never votes") }
         if document.voters.contains(member), record.ballot != .never {
             return CommandAnswer(verdict: .accepted, lines: ["\(member) votes already"], target: member)
         }
@@ -157,7 +158,7 @@ extension Node {
         if member == me || member == document.primary?.member {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
         }
-        if record.kind == .witness { return .refused("\(member) is a witness: it holds no data") }
+        if record.kind == .witness { return .refused("\(member) is a \(record.kindName): it holds no data") }
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }

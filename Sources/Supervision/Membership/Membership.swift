@@ -25,7 +25,7 @@ extension ClusterDocument {
         if let old = self.member(member.id) {
             admitted.incarnation = old.instance == member.instance ? old.incarnation : old.incarnation + 1
             admitted.joined = old.joined
-            admitted.ballot = old.ballot
+            if !old.isProxy, !member.isProxy { admitted.ballot = old.ballot }
             next.members.removeAll { $0.id == member.id }
         } else {
             // Each incarnation of a name gets a synchronous standby name of its own.
@@ -98,10 +98,14 @@ extension ClusterDocument {
         removed.contains { $0.id == sender.member && $0.instance == sender.instance }
     }
 
+    /// The members that a change may have to wait for. Only a leader of release 0.3 gives a proxy a vote.
+    var servers: [Member] { members.filter { !$0.isProxy || voters.contains($0.id) } }
+
     /// Why `member` must not vote; nil when it may.
     func reasonNotToVote(_ member: MemberID) -> String? {
         guard let record = self.member(member) else { return "it is not a member" }
         if record.isLeaving { return "it is being removed" }
+        if record.isProxy { return "it is a proxy" }
         if record.ballot == .never, member != primary?.member {
             return "its vote was taken by `matriarch member demote-voter`"
         }

@@ -55,6 +55,8 @@ public struct ClusterDocument: RegisterDocument {
         var upgrade: MajorUpgrade?
         /// Nil in a cluster that was created before release 0.4.
         var hasPeerOperator: Bool?
+        /// Nil while `proxy_sessions` is close.
+        var keepsSessions: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -225,6 +227,11 @@ public struct ClusterDocument: RegisterDocument {
     public var hasPeerOperator: Bool {
         get { cell[0].hasPeerOperator ?? false }
         set { cell[0].hasPeerOperator = newValue ? true : nil }
+    }
+    /// The proxies move their sessions to the next primary at a switchover.
+    public var keepsSessions: Bool {
+        get { cell[0].keepsSessions ?? false }
+        set { cell[0].keepsSessions = newValue ? true : nil }
     }
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? {

@@ -51,6 +51,12 @@ extension ClusterDocument {
         return chain
     }
 
+    /// Where the history leaves the WAL of the primary of an earlier epoch; nil unless that is an ancestor.
+    public func historyEnd(of epoch: Term) -> LSN? {
+        let chain = activeLineages
+        return zip(chain, chain.dropFirst()).first { $1.epoch == epoch }?.0.switchLSN
+    }
+
     /// Whether `member` is on the timeline that was reserved for it and never seen to open: its promotion
     /// began, and the outcome was lost.
     ///

@@ -4,7 +4,7 @@ public import Consensus
 public struct Member: Hashable, Codable, Sendable {
     public enum Kind: String, Hashable, Codable, Sendable {
         case data = "data"
-        /// Votes, holds no data.
+        /// Holds no data, and votes unless it `isProxy`.
         case witness = "witness"
     }
 
@@ -54,6 +54,17 @@ public struct Member: Hashable, Codable, Sendable {
         self.tags = tags
         self.joined = joined
     }
+
+    /// A proxy member is stored as a witness without a vote that has this tag, so release 0.3 can read it. No
+    /// operator can set the tag.
+    private static let proxyTag = "proxy-only"
+
+    /// It has neither data nor a vote, and nothing waits for it.
+    public var isProxy: Bool { kind == .witness && tags.contains(Member.proxyTag) }
+    /// The value of `node_kind`.
+    public var kindName: String { isProxy ? "proxy" : kind.rawValue }
+
+    public mutating func becomeProxy() { (kind, ballot, tags) = (.witness, .never, tags + [Member.proxyTag]) }
 
     /// True for witnesses, and for members tagged `nofailover` or `priority=0`.
     public var neverLeads: Bool { kind == .witness || tags.contains("nofailover") || priority == 0 }

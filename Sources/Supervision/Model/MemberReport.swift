@@ -107,5 +107,9 @@ public enum MemberRole: String, Hashable, Codable, Sendable {
     case primary = "primary"
     case replica = "replica"
     case witness = "witness"
+    /// In a status only. A proxy member reports itself as a witness, which release 0.3 can read.
+    case proxy = "proxy"
     case none = "none"
+
+    public var isWithoutData: Bool { self == .witness || self == .proxy }
 }

@@ -30,7 +30,7 @@ extension Node {
         guard isOpen, isClusterSettled else {
             return .tryAgain("the voters or the synchronous standbys are being changed")
         }
-        let others = document.members.filter { $0.id != me }
+        let others = document.servers.filter { $0.id != me }
         if let refusal = others.lazy.compactMap(refusalToRelease).first { return refusal }
         if let refusal = olderAgentRefusal(document) { return refusal }
         let standbys = others.filter { $0.kind == .data }.map(\.id.name)

@@ -77,7 +77,7 @@ public struct Checks: Hashable, Sendable {
         switch role {
         case .primary where !isWritable(at: now): CheckLine("role", "zombie", isPassing: false)
         case .none: CheckLine("role", "unknown", isPassing: false)
-        case .primary, .replica, .witness: CheckLine("role", role.rawValue)
+        case .primary, .replica, .witness, .proxy: CheckLine("role", role.rawValue)
         }
     }
 
@@ -93,7 +93,7 @@ public struct Checks: Hashable, Sendable {
             fresh(at: now)?.postgres
             ?? [CheckLine("connections", "they have not been counted lately", isPassing: false)]
         switch role {
-        case .witness: return [CheckLine("postgres", "a witness holds no data")]
+        case .witness, .proxy: return [CheckLine("postgres", "a \(role.rawValue) holds no data")]
         case .none:
             let why = reason ?? "Postgres does not run, or does not answer"
             return [CheckLine("postgres", "failed to connect with local node: \(why)", isPassing: false)]
@@ -135,7 +135,7 @@ public struct Checks: Hashable, Sendable {
 extension Node {
     public var checks: Checks {
         var checks = Checks()
-        checks.role = isResuming ? .primary : memberRole
+        checks.role = isResuming ? .primary : settings.member.isProxy ? .proxy : memberRole
         checks.writableUntil = writableUntil
         checks.isOpen = isOpen || isResuming
         if isStreaming { checks.upstream = postgres.report?.streamingFrom.map(Node.host) ?? "the primary" }
@@ -153,7 +153,7 @@ extension Node {
     /// The member does what its role is for: takes writes, streams, or votes.
     var isServing: Bool {
         switch memberRole {
-        case .witness: heardLeader != nil
+        case .witness, .proxy: heardLeader != nil
         case .primary: isOpen
         case .replica: isStreaming
         case .none: false

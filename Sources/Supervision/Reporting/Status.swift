@@ -101,8 +101,9 @@ extension Node {
         line.notReady = readinessFaults(of: member.id, reachable ? heard?.report : nil)
         // Two members are never shown as primary: the primary of the newest term wins.
         if line.role == .primary, primary != nil, primary != member.id.name { line.role = .none }
-        guard let heard else { return line }
         if !reachable { line.role = .none }
+        if member.isProxy { line.role = .proxy }
+        guard let heard else { return line }
         line.timeline = heard.report.position?.timeline
         line.lsn = heard.report.position?.lsn
         line.version = heard.report.version

@@ -22,7 +22,7 @@ extension Node {
 
     /// Why the local Postgres must not be restarted now; nil when it may be.
     var refusalToRestart: String? {
-        if view.isWitness { return "a witness runs no Postgres" }
+        if view.isWitness { return "a \(settings.member.kindName) runs no Postgres" }
         if isStopping { return "the node is being stopped" }
         if switchover.isRunning || isSwitchoverPending { return "a switchover is under way" }
         if view.upgrade?.phase.isUndecided == true || isHeldForUpgrade { return "an upgrade is under way" }

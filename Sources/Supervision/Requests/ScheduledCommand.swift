@@ -78,7 +78,9 @@ extension Node {
     private func refusal(to command: ScheduledCommand, _ document: ClusterDocument) -> CommandAnswer? {
         if let id = command.member {
             guard let member = document.member(id) else { return .refused("\(id) is not a member") }
-            if member.kind == .witness { return .refused("\(id) is a witness: it runs no Postgres") }
+            if member.kind == .witness {
+                return .refused("\(id) is a \(member.kindName): it runs no Postgres")
+            }
             if command.kind == .switchover, member.neverLeads {
                 return .refused("\(id) is tagged nofailover or priority=0")
             }

@@ -46,8 +46,10 @@ extension Node {
         where policy.rules.utf8.count + policy.ident.utf8.count > AccessPolicy.mostBytes:
             return .refused("the access rules may take at most \(AccessPolicy.mostBytes) bytes")
         case .keys:
-            // A member can catch up by one secret only.
-            let behind = document.security?.behind ?? []
+            // A member can catch up by one secret only. A proxy that is away then needs the secret's file.
+            let behind = (document.security?.behind ?? []).filter {
+                isReachable($0) || document.member($0)?.isProxy != true
+            }
             guard !behind.isEmpty else { return nil }
             return .tryAgain("the last rotation has not reached " + laggards(behind))
         case .replicationPassword
@@ -65,7 +67,7 @@ extension Node {
     /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
     /// not heard counts as such an agent only in a cluster that has never used any of this.
     func olderAgentRefusal(_ document: ClusterDocument) -> CommandAnswer? {
-        for member in document.members.map(\.id) where member != me {
+        for member in document.servers.map(\.id) where member != me {
             guard let report = report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(

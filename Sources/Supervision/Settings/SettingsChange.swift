@@ -21,6 +21,7 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     public var tuning: Bool?
     /// In per cent; 0 turns it off.
     public var diskReadOnlyAt: Int?
+    public var keepsSessions: Bool?
     /// Postgres settings to set on all members.
     public var set: [PostgresSetting] = []
     /// Postgres settings that go back to the values in each member's own files.
@@ -92,7 +93,7 @@ extension Node {
     /// under that lease.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
         let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
-        let absent = document.members.map(\.id).filter { member in
+        let absent = document.servers.map(\.id).filter { member in
             member != me && (report(of: member) == nil || isLonger && !isReachable(member))
         }
         guard let first = absent.first else { return nil }
@@ -106,7 +107,7 @@ extension Node {
     /// it leads. Also refuses a lease that is too short for the round trip to the voters.
     private func refusal(of change: SettingsChange) -> String? {
         if change.onlyTakesBack { return nil }
-        for member in document?.members.map(\.id) ?? [] {
+        for member in document?.servers.map(\.id) ?? [] {
             let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
             guard version == settings.agentVersion else {
                 return "\(member) has matriarchd \(version), \(me) has \(settings.agentVersion): first bring "
@@ -126,12 +127,12 @@ extension Node {
 
     /// The lease to propose, in milliseconds; nil when no change is wanted, or one is under way.
     ///
-    /// A longer lease waits until every member has the request on disk. A member that is forced into a new
-    /// quorum must know how long the others may still write.
+    /// A longer lease waits until every member but the proxies has the request on disk. A member that is
+    /// forced into a new quorum must know how long the others may still write.
     var nextLease: Int64? {
         guard let wanted = view.wantedLease, !raft.isLeaseAnnounced, let document else { return nil }
         let isLonger = wanted > document.leaseMilliseconds
-        return isLonger && !document.members.allSatisfy { raft.holdsNewest($0.id) } ? nil : wanted
+        return isLonger && !document.servers.allSatisfy { raft.holdsNewest($0.id) } ? nil : wanted
     }
 }
 

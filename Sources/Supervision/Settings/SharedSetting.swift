@@ -9,6 +9,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case tlsNames = "tls_names"
     case tuning = "tuning"
     case diskReadOnlyAt = "disk_read_only_at"
+    case proxySessions = "proxy_sessions"
 
     /// The name in the configuration file and in `matriarch config`.
     public var key: String { rawValue }
@@ -22,6 +23,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .tlsNames: change.tlsNames != nil
         case .tuning: change.tuning != nil
         case .diskReadOnlyAt: change.diskReadOnlyAt != nil
+        case .proxySessions: change.keepsSessions != nil
         }
     }
 
@@ -42,6 +44,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .tuning: document.isTuned = change.tuning ?? document.isTuned
         case .diskReadOnlyAt:
             if let limit = change.diskReadOnlyAt { document.diskReadOnlyAt = limit == 0 ? nil : limit }
+        case .proxySessions: document.keepsSessions = change.keepsSessions ?? document.keepsSessions
         }
     }
 
@@ -55,6 +58,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .tlsNames: "'\(document.security?.tlsNames.joined(separator: ", ") ?? "")'"
         case .tuning: document.isTuned ? "auto" : "off"
         case .diskReadOnlyAt: document.diskReadOnlyAt.map { "\($0)%" } ?? "off"
+        case .proxySessions: document.keepsSessions ? "keep" : "close"
         }
     }
 }

@@ -47,7 +47,7 @@ struct Obstacle: Sendable {
             member.id == document.primary?.member ? "\(member.id) is the primary already" : nil
         },
         Obstacle { _, member, _ in
-            member.kind == .witness ? "\(member.id) is a witness: it holds no data" : nil
+            member.kind == .witness ? "\(member.id) is a \(member.kindName): it holds no data" : nil
         },
         Obstacle { _, member, document in
             if member.region == document.primaryRegion { return nil }

@@ -46,7 +46,7 @@ struct RestoreCommand: Subcommand {
 
     private func restore(_ request: RestoreRequest) throws {
         guard configuration.nodeKind == .data else {
-            throw BackupError("this node is a witness: use a data node")
+            throw BackupError("this node is a \(configuration.nodeKind): use a data node")
         }
         if case .time(let time) = request.target {
             conversation.tell(

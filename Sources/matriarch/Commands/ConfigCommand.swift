@@ -44,7 +44,7 @@ struct ConfigCommand: Subcommand {
         guard change.tls != nil && security.isTLSChanging || pending.contains(where: \.reachable) else {
             return nil
         }
-        let away = pending.filter { !$0.reachable && $0.role != .witness }.map(\.name)
+        let away = pending.filter { !$0.reachable && !$0.role.isWithoutData }.map(\.name)
         if let first = away.first, security.isTLSChanging {
             return "tls waits for \(away.joined(separator: ", ")), which can't be reached: bring the missing "
                 + "members back, or remove those that are gone for good (`matriarch member remove \(first)`)"

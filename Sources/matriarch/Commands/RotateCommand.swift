@@ -29,7 +29,9 @@ struct RotateCommand: Subcommand {
         let before = try rotation.progress()
         if invocation.has("dry-run") {
             let status = try rotation.status()
-            if let missing = status.security?.withFormerSecret, !missing.isEmpty {
+            let lostProxies = status.members.filter { $0.role == .proxy && !$0.reachable }.map(\.name)
+            let missing = (status.security?.withFormerSecret ?? []).filter { !lostProxies.contains($0) }
+            if !missing.isEmpty {
                 let names = SecurityStatus.laggards(missing, away: status.away)
                 throw Rotation.Failure(.tryAgain, "the last rotation has not reached \(names)")
             }

@@ -67,7 +67,8 @@ final class AccessHandler {
         _ call: ControlCall, by question: @escaping @Sendable (PostgresInstance) throws -> Answer
     ) {
         guard node.configuration.nodeKind == .data else {
-            return call.fail(.refused, "a witness has no Postgres: run this on a data member")
+            return call.fail(
+                .refused, "a \(node.configuration.nodeKind) has no Postgres: run this on a data member")
         }
         let instance = node.configuration.postgresInstance
         BackgroundJob("access question", on: loop).run(within: Self.questionTimeout, limit: limits.questions)
@@ -159,7 +160,9 @@ final class AccessHandler {
 
     private func test(_ policy: AccessPolicy, _ done: @escaping (AccessTrial) -> Void) {
         let configuration = node.configuration
-        guard configuration.nodeKind == .data else { return done(AccessTrial(obstacle: "it is a witness")) }
+        guard configuration.nodeKind == .data else {
+            return done(AccessTrial(obstacle: "it is a \(configuration.nodeKind)"))
+        }
         let isPooled = configuration.proxyPoolerPort != 0 || configuration.pgbouncerSocket != nil
         let instance = configuration.postgresInstance
         BackgroundJob("access trial", on: loop).run(within: Self.trialTimeout, limit: limits.trials) {

@@ -252,7 +252,13 @@ final class ControlHandler: ControlServerDelegate {
                 switching.remove(call.id)
                 var answer = answer
                 if answer.target != nil { answer.lines += warnings.map { "warning: " + $0 } }
-                call.conclude(answer)
+                guard answer.target != nil, call.arguments["dry-run"] != nil else {
+                    return call.conclude(answer)
+                }
+                helpers.sessionOrders.forecast { lines in
+                    answer.lines += lines
+                    call.conclude(answer)
+                }
             }
             wish.mayWait = call.arguments["dry-run"] == nil && call.arguments["no-wait"] == nil
             wish.progress = { call.tell("INFO: " + $0) }
@@ -301,6 +307,12 @@ final class ControlHandler: ControlServerDelegate {
     private func configure(_ call: ControlCall) {
         do throws(SettingsRefusal) {
             let change = try SettingsChange(call.arguments)
+            // A leader of that release would accept the change and drop it.
+            if change.keepsSessions != nil, let old = node.status().members.first(where: \.predatesRelease04)
+            {
+                let reason = "\(old.name) has matriarchd \(old.agentVersion ?? ""), which keeps no sessions"
+                return call.fail(.refused, "\(reason): first bring all members to \(Release.version)")
+            }
             helpers.settings.change(change, call.conclude)
         } catch { call.fail(.usage, error.description) }
     }

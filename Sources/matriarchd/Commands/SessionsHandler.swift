@@ -113,10 +113,12 @@ final class SessionsHandler {
         let (name, configuration) = (node.me.name, node.configuration)
         guard configuration.peerProxyPort != 0 else { return done(SessionPage(node: name)) }
         let deadline = Deadline.after(Self.proxyTime)
-        ProxiedClientFetch.run(in: configuration.runtimeDirectory, on: loop, until: deadline) { found in
-            guard let found else {
-                return done(SessionPage(node: name, failure: "its proxy does not answer, or is too old"))
-            }
+        let silence = SessionPage(node: name, failure: "its proxy does not answer, or is too old")
+        guard let call = ProxyCall(in: configuration.runtimeDirectory, on: loop, until: deadline) else {
+            return done(silence)
+        }
+        call.listClients { found in
+            guard let found else { return done(silence) }
             let rest = found.map { (key: $0.seenAs.description, entry: $0) }.filter { $0.key > place }
             var page = SessionPage(node: name)
             page.clients = rest.sorted { $0.key < $1.key }.prefix(Self.clientsPerPage).map { key, entry in

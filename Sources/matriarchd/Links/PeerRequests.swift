@@ -42,6 +42,8 @@ enum PeerRequests {
     static let access = PeerRequest<AccessPolicy, AccessTrial>("access")
     /// The sessions of the peer's Postgres, or the clients of its proxy.
     static let sessions = PeerRequest<String, SessionPage>("sessions")
+    /// A `SessionOrder` for the peer's proxy, and its `SessionTally`; nil when the proxy does not answer.
+    static let keptSessions = PeerRequest<String, String?>("kept-sessions")
     /// An `AccountStep` or a `RelayStep` for the primary's agent.
     static let accounts = PeerRequest<String, AccountProgress>("accounts")
     static let repository = PeerRequest<RepositoryTrial, RepositoryTrial.Outcome>("repository")
@@ -60,6 +62,6 @@ enum PeerRequests {
 
     static let all: [any AnyPeerRequest] = [
         events, clock, findings, checks, trial, settings, unlogged, access, sessions, accounts, repository,
-        backup, verify, restore, upgradeCheck, upgradeFile, rollback,
+        backup, verify, restore, upgradeCheck, upgradeFile, rollback, keptSessions,
     ]
 }

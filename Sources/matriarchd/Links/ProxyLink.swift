@@ -186,6 +186,7 @@ final class ProxyLink {
         route.clusterID = document?.clusterID
         route.replicationRole = document?.credentials.replicationRole
         route.relaysReplication = document?.security?.access != nil
+        route.keepsSessions = document?.keepsSessions == true
         hops?.complete(&route, host: host, port: port, standby: target.isStandby ? standby : nil)
         if !target.isStandby {
             route.peerProxies = peerProxies?.compactMap { self.address($0.host, $0.port) }

@@ -11,6 +11,7 @@ final class ProxyQuestionHandler {
     private let writeProbe: WriteProbe
     private let clients: ClientFinder
     private let audit: CancelAudit
+    private let barrier: ListenerBarrier
     /// The callers that wait for a commit that began after they asked. Once it is done, all earlier WAL is
     /// replicated.
     private var waiting: [(since: Int64, answer: (ProxyAnswer) -> Void)] = []
@@ -28,6 +29,7 @@ final class ProxyQuestionHandler {
         self.clients = clients
         self.writeProbe = writeProbe
         audit = CancelAudit(finder: clients)
+        barrier = ListenerBarrier(loop: loop, after: node.document?.currentLineage?.epoch ?? 0)
         peers.serveOther = { [unowned self] text, reply in
             if let question = ProxyQuestion(text) { answer(question) { reply($0.text) } }
         }
@@ -60,6 +62,14 @@ final class ProxyQuestionHandler {
             }
         case .mark where isAlone: answer(.alone(true))
         case .mark: audit.mark { answer(.marked($0, hosts: $1.sorted())) }
+        case .admission(let role, let since):
+            guard let document = node.document, document.keepsSessions else {
+                return answer(.admission(historyEnd: nil, verifier: nil))
+            }
+            let end = document.historyEnd(of: since)?.bytes
+            clients.findVerifier(of: role) { answer(.admission(historyEnd: end, verifier: $0)) }
+        case .barrier(let groups, let arrived):
+            barrier.pass(question.epoch, expecting: groups, with: arrived) { answer(.passed(isInTime: $0)) }
         case .touched(let mark):
             audit.findTouched(since: mark) { [self] finding in
                 guard let finding, !finding.committed.isEmpty else {

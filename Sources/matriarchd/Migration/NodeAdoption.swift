@@ -19,7 +19,9 @@ struct NodeAdoption {
     func run() -> (report: AdoptionReport, isMisset: Bool) {
         let bootstraps = configuration.bootstrapExpect == 1
         guard configuration.nodeKind == .data else {
-            return (AdoptionReport(obstacles: ["node_kind is witness: it holds no data"]), true)
+            return (
+                AdoptionReport(obstacles: ["node_kind is \(configuration.nodeKind): it holds no data"]), true
+            )
         }
         if CopyAdoption.isCopy(directory) {
             do { return (AdoptionReport(lines: try adoptCopy()), false) } catch {

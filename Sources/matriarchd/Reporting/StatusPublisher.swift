@@ -14,6 +14,8 @@ extension HTTPReport.ProxyFigures {
             sessions: state.sessions, held: state.held, accepted: state.accepted, cut: state.cut,
             refused: RefusalKind.allCases.map { ($0.rawValue, state.refused[$0] ?? 0) },
             bytesToServer: state.bytesToServer, bytesToClient: state.bytesToClient)
+        (kept, moved) = (state.kept, state.moved)
+        ended = SessionObstacle.allCases.compactMap { kind in state.ended[kind].map { (kind.rawValue, $0) } }
     }
 }
 

@@ -96,6 +96,7 @@ final class Agent {
         local.request = { [unowned self] in request($0, $1) }
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
+        helpers.sessionWatch.tell = { [unowned self] in tell($0, $1, $2) }
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
@@ -138,11 +139,14 @@ final class Agent {
         health.want(node.wantsHealthProbes)
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
         proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
+        helpers.sessionWatch.follow(node.document, accepted: node.linkSecurity)
         publisher.publish(node, at: Agent.now())
         if let document = node.document { credentialFiles.follow(document.credentials) }
         hooks.note(node.roleForOthers, local.configuration, term: node.term)
         reportDifferences(in: node.hard.committed)
-        gatherNews(ofPrimary: node.openPrimary)
+        if exchange(&lastOpenPrimary, with: node.openPrimary) != node.openPrimary, node.openPrimary != nil {
+            loop.after(Agent.takeoverRecordTime) { [weak self] in self?.reportTakeover() }
+        }
     }
 
     private func reportDifferences(in entry: Entry<ClusterDocument>?) {
@@ -157,7 +161,14 @@ final class Agent {
     func take(_ sample: CheckSample) {
         local.node.take(sample)
         publisher.publish(local.node, at: Agent.now())
-        proxyLink?.ask { [weak self] state in self?.publisher.proxy = state }
+        sampleProxy()
+    }
+
+    private func sampleProxy() {
+        proxyLink?.ask { [weak self] state in
+            self?.publisher.proxy = state
+            self?.helpers.sessionWatch.note(state)
+        }
     }
 
     /// Waits for running hooks after the node has exited.
@@ -170,10 +181,9 @@ final class Agent {
 
     /// Gathers them also after each change of primary, so that the page shows a failover when it is loaded.
     /// A large cluster leaves that out: all members would encode their events for all others at one moment.
-    private func gatherNews(ofPrimary primary: MemberID?) {
-        defer { lastOpenPrimary = primary }
-        guard primary != nil, primary != lastOpenPrimary, helpers.peers.others.count <= 8 else { return }
-        loop.after(Agent.takeoverRecordTime) { [weak self] in self?.gatherNews() }
+    private func reportTakeover() {
+        if helpers.peers.others.count <= 8 { gatherNews() }
+        if local.document?.keepsSessions == true { sampleProxy() }
     }
 
     /// The time that a new primary gets to record its takeover, before its events are asked for.
@@ -240,6 +250,9 @@ final class Agent {
     }
 
     private func execute(_ job: JobID, _ order: PostgresOrder) {
+        // An upgrade drains too, and its next primary shares no WAL with this one.
+        let keepsSessions = local.document.map { $0.keepsSessions && !$0.isUpgradeUndecided } ?? false
+        executor.sessionMover = keepsSessions ? helpers.sessionOrders : nil
         executor.perform(
             job, order,
             messages: { [unowned self] message in

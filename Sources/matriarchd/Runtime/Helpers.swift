@@ -15,6 +15,8 @@ struct Helpers {
     let settings: SettingsHandler
     let access: AccessHandler
     let sessions: SessionsHandler
+    let sessionOrders: SessionOrders
+    let sessionWatch: SessionWatch
     let certificates: CertificateHandler
     let rotation: RotationHandler
     let accounts: AccountHandler
@@ -42,6 +44,8 @@ struct Helpers {
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)
+        sessionOrders = SessionOrders(node: node, loop: loop, peers: peers)
+        sessionWatch = SessionWatch(node: node, loop: loop)
         certificates = CertificateHandler(node: node)
         rotation = RotationHandler(node: node)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)

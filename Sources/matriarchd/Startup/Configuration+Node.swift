@@ -12,7 +12,7 @@ extension Configuration {
     func nodeSettings() throws -> NodeSettings {
         var settings = NodeSettings(
             member: try ownRecord(), clusterName: clusterName,
-            seeds: peers.map { seed($0) }, bootstrapExpect: bootstrapExpect,
+            seeds: peers.map { seed($0) }, bootstrapExpect: nodeKind == .proxy ? nil : bootstrapExpect,
             primaryRegion: primaryRegion, lease: leaseDuration,
             heartbeat: heartbeatInterval, maximumLagOnFailover: maximumLagOnFailover,
             coldStartWait: coldStartWait, stopTimeout: stopTimeout, credentials: try credentials(),
@@ -49,10 +49,12 @@ extension Configuration {
                 "node_address is not set and this machine has no address but loopback: set node_address to "
                     + "where peers and clients reach this node")
         }
-        return Member(
+        var member = Member(
             id: MemberID(nodeName), instance: "", address: nodeAddress, postgresPort: postgresPort,
             peerPort: peerPort, region: region, kind: nodeKind == .witness ? .witness : .data, tags: tags,
             joined: WallClock.now().seconds)
+        if nodeKind == .proxy { member.becomeProxy() }
+        return member
     }
 
     private func seed(_ peer: Config.PeerAddress) -> Supervision.PeerAddress {

@@ -29,7 +29,7 @@ extension Configuration {
                 "a cluster with existing data is bootstrapped by one node, and the others join it: "
                     + "set bootstrap_expect = 1 here, and leave it out on the others")
         }
-        guard nodeKind == .data else { throw StartError("node_kind is witness: it holds no data") }
+        guard nodeKind == .data else { throw StartError("node_kind is \(nodeKind): it holds no data") }
     }
 
     func checkNeverRan() throws(StartError) {

@@ -14,8 +14,11 @@ struct Drain {
     /// Where a pooler was told to pause, no session is ended in the first fifth of the time. The pooler
     /// disconnects by itself, and none of its clients notices.
     func drain(within limit: Duration) {
-        let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let end = Deadline.after(limit)
+        // The sessions that no proxy keeps get the last of the time, whatever the others do.
+        context.sessionMover?.hold(until: Deadline.after(limit - min(limit / 5, Self.quickTime)))
+        defer { context.sessionMover?.seal() }
+        let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let graceEnd = Deadline.after(context.instance.hasPooler ? limit / 5 : .zero)
         // A session that was idle for long may have been ended, so this opens another.
         _ = context.statusQuery.look()
@@ -35,12 +38,14 @@ struct Drain {
 
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
     private func clientsLeft(sendingAway: Bool, until end: Int64) throws(PostgresError) -> Int {
+        let mark = context.sessionMover?.listenerMark.replacing(scalar: "'", with: "''")
         let question = """
             select count(*),
                 count(case when \(sendingAway) and state = 'idle' then pg_terminate_backend(pid) end)
             from pg_stat_get_activity(null) where backend_type = 'client backend'
                 and application_name <> '\(PostgresInstance.applicationName)'
                 and application_name not like 'pgBackRest [%'
+                \(mark.map { "and query <> '\($0)'" } ?? "")
             """
         let answer = try context.statusQuery.connected(until: end).query(repeated: question, until: end)
         return answer.value.flatMap { Int($0) } ?? 0

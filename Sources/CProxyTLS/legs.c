@@ -1,0 +1,183 @@
+// TLS between buffers: the caller does all reading and writing.
+#include "library.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define MOST_KEYS 8
+
+struct tls_keys {
+    EVP_PKEY *all[MOST_KEYS];
+    int count;
+    // Presents the certificates that a server has shown last.
+    SSL_CTX *context;
+};
+
+// What the call that runs on this thread reads from and writes to. So an idle leg owns no buffer.
+static _Thread_local struct {
+    const uint8_t *input;
+    size_t left;
+    tls_output *output;
+} call;
+
+static BIO_METHOD *buffers;
+static SSL_CTX *connecting;
+
+static int read_input(BIO *bio, char *into, int room) {
+    size_t count = call.left < (size_t)room ? call.left : (size_t)room;
+    openssl.BIO_clear_flags(bio, BIO_FLAGS_RWS | BIO_FLAGS_SHOULD_RETRY);
+    if (count == 0) return openssl.BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY), -1;
+    memcpy(into, call.input, count);
+    call.input += count, call.left -= count;
+    return (int)count;
+}
+
+static int write_output(BIO *bio, const char *bytes, int count) {
+    (void)bio;
+    if ((size_t)count > TLS_ROOM_BYTES - call.output->count) return -1;
+    memcpy(call.output->start + call.output->count, bytes, (size_t)count);
+    call.output->count += (size_t)count;
+    return count;
+}
+
+static long control(BIO *bio, int command, long number, void *pointer) {
+    (void)bio, (void)number, (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+static SSL_CTX *new_context(void) {
+    SSL_CTX *context = openssl.SSL_CTX_new(openssl.TLS_method());
+    if (context == NULL) return NULL;
+    openssl.SSL_CTX_ctrl(context, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN, NULL);
+    openssl.SSL_CTX_ctrl(context, SSL_CTRL_SET_SESS_CACHE_MODE, SSL_SESS_CACHE_OFF, NULL);
+    openssl.SSL_CTX_set_num_tickets(context, 0);
+    if (openssl.SSL_CTX_ctrl(context, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_3_VERSION, NULL) == 1) return context;
+    openssl.SSL_CTX_free(context);
+    return NULL;
+}
+
+static void prepare(void) {
+    BIO_METHOD *method = openssl.BIO_meth_new(BIO_TYPE_SOURCE_SINK, "buffers");
+    if (method && openssl.BIO_meth_set_read(method, read_input) && openssl.BIO_meth_set_write(method, write_output) &&
+        openssl.BIO_meth_set_ctrl(method, control))
+        buffers = method;
+    connecting = new_context();
+}
+
+static SSL *new_leg(SSL_CTX *context) {
+    SSL *leg = context && buffers ? openssl.SSL_new(context) : NULL;
+    BIO *bio = leg ? openssl.BIO_new(buffers) : NULL;
+    if (bio == NULL) return openssl.SSL_free(leg), openssl.ERR_clear_error(), NULL;
+    openssl.BIO_set_init(bio, 1);
+    openssl.SSL_set_bio(leg, bio, bio);
+    return leg;
+}
+
+tls_keys *tls_keys_new(void) { return calloc(1, sizeof(tls_keys)); }
+
+void tls_keys_add(tls_keys *keys, const uint8_t *text, size_t bytes) {
+    BIO *source = keys->count < MOST_KEYS ? openssl.BIO_new_mem_buf(text, (int)bytes) : NULL;
+    // The empty passphrase keeps OpenSSL from asking at a terminal.
+    EVP_PKEY *key = source ? openssl.PEM_read_bio_PrivateKey(source, NULL, NULL, "") : NULL;
+    if (key) keys->all[keys->count++] = key;
+    openssl.BIO_free(source);
+    openssl.ERR_clear_error();
+}
+
+void tls_keys_free(tls_keys *keys) {
+    for (int index = 0; index < keys->count; index++) openssl.EVP_PKEY_free(keys->all[index]);
+    openssl.SSL_CTX_free(keys->context);
+    free(keys);
+}
+
+static EVP_PKEY *key_of(const tls_keys *keys, const SSL *server) {
+    X509 *certificate = tls_is_established(server) ? openssl.SSL_get0_peer_certificate(server) : NULL;
+    EVP_PKEY *shown = certificate ? openssl.X509_get0_pubkey(certificate) : NULL, *found = NULL;
+    for (int index = 0; shown && !found && index < keys->count; index++)
+        if (openssl.EVP_PKEY_eq(shown, keys->all[index]) == 1) found = keys->all[index];
+    openssl.ERR_clear_error();
+    return found;
+}
+
+bool tls_keys_know(const tls_keys *keys, const tls_leg *server) { return key_of(keys, server) != NULL; }
+
+tls_leg *tls_connect(void) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, prepare);
+    SSL *leg = new_leg(connecting);
+    if (leg) openssl.SSL_set_connect_state(leg);
+    return leg;
+}
+
+static SSL_CTX *presenting(const SSL *server, EVP_PKEY *key) {
+    SSL_CTX *context = new_context();
+    const OPENSSL_STACK *chain = (const OPENSSL_STACK *)openssl.SSL_get_peer_cert_chain(server);
+    bool done = context && openssl.SSL_CTX_use_certificate(context, openssl.SSL_get0_peer_certificate(server)) &&
+                openssl.SSL_CTX_use_PrivateKey(context, key);
+    for (int index = 1; done && index < openssl.OPENSSL_sk_num(chain); index++)
+        done = openssl.SSL_CTX_ctrl(context, SSL_CTRL_CHAIN_CERT, 1, openssl.OPENSSL_sk_value(chain, index)) == 1;
+    if (done) return context;
+    return openssl.SSL_CTX_free(context), openssl.ERR_clear_error(), NULL;
+}
+
+tls_leg *tls_accept(tls_keys *keys, const tls_leg *server) {
+    EVP_PKEY *key = key_of(keys, server);
+    if (key == NULL) return NULL;
+    X509 *shown = openssl.SSL_get0_peer_certificate(server);
+    if (!keys->context || openssl.X509_cmp(openssl.SSL_CTX_get0_certificate(keys->context), shown) != 0) {
+        openssl.SSL_CTX_free(keys->context);
+        keys->context = presenting(server, key);
+    }
+    SSL *leg = new_leg(keys->context);
+    if (leg) openssl.SSL_set_accept_state(leg);
+    return leg;
+}
+
+void tls_free(tls_leg *leg) { openssl.SSL_free(leg); }
+
+bool tls_is_established(const tls_leg *leg) { return openssl.SSL_is_init_finished(leg); }
+
+size_t tls_binding(const tls_leg *server, uint8_t *binding) {
+    X509 *certificate = openssl.SSL_get0_peer_certificate(server);
+    int hash = NID_undef;
+    unsigned count = 0;
+    if (certificate && openssl.X509_get_signature_info(certificate, &hash, NULL, NULL, NULL)) {
+        if (hash == NID_md5 || hash == NID_sha1) hash = NID_sha256;
+        const EVP_MD *digest = openssl.EVP_get_digestbyname(openssl.OBJ_nid2sn(hash));
+        if (!digest || !openssl.X509_digest(certificate, digest, binding, &count)) count = 0;
+    }
+    openssl.ERR_clear_error();
+    return count;
+}
+
+enum tls_outcome tls_decrypt(tls_leg *leg, const uint8_t *bytes, size_t count, tls_output *plain, tls_output *answer) {
+    call.input = bytes, call.left = count, call.output = answer;
+    plain->count = answer->count = 0;
+    // There is room for each whole record, so OpenSSL keeps no plain text back.
+    do {
+        int read = openssl.SSL_read(leg, plain->start + plain->count, (int)(TLS_ROOM_BYTES - plain->count));
+        if (read <= 0) {
+            int reason = openssl.SSL_get_error(leg, read);
+            if (reason == SSL_ERROR_WANT_READ) continue;
+            openssl.ERR_clear_error();
+            return reason == SSL_ERROR_ZERO_RETURN ? TLS_CLOSED : TLS_FAILED;
+        }
+        plain->count += (size_t)read;
+    } while (call.left > 0);
+    return TLS_OPEN;
+}
+
+bool tls_encrypt(tls_leg *leg, const uint8_t *bytes, size_t count, tls_output *out) {
+    call.left = 0, call.output = out;
+    out->count = 0;
+    if (count == 0 || openssl.SSL_write(leg, bytes, (int)count) == (int)count) return true;
+    openssl.ERR_clear_error();
+    return false;
+}
+
+void tls_close(tls_leg *leg, tls_output *out) {
+    call.left = 0, call.output = out;
+    out->count = 0;
+    if (tls_is_established(leg) && openssl.SSL_shutdown(leg) < 0) openssl.ERR_clear_error();
+}

@@ -1,0 +1,51 @@
+internal import Issuing
+internal import Platform
+public import Supervision
+
+/// What the proxy needs to end the TLS of the sessions that it keeps: the private keys that a primary may
+/// have, and the clients whose TLS must pass through (docs/internals/sessions.md: Ending TLS).
+public struct SessionKeys: Sendable {
+    private let instance: PostgresInstance
+    /// A change counts as soon as it is accepted, and its predecessor until the change is committed.
+    private let securities: [Security]
+    private let shared: [String: String]
+
+    public init(_ instance: PostgresInstance, document: ClusterDocument, accepted: Security?) {
+        (self.instance, securities) = (instance, [accepted, document.security].compactMap(\.self))
+        shared = Dictionary(document.postgresSettings.map { ($0.name, $0.value) }) { $1 }
+    }
+
+    private static func path(_ instance: PostgresInstance) -> String {
+        instance.runtimeDirectory + "/session-keys"
+    }
+
+    /// This call reads and writes files.
+    public func write() throws {
+        var text = passedNetworks.map { "pass \($0)\n" }.joined()
+        let keys = securities.flatMap {
+            [$0.keys.current] + $0.keys.former.prefix($0.keys.isFormerValid ? 1 : 0)
+        }
+        for key in Set(keys).sorted() { text += try ClusterAuthority(key: key).serverKey() }
+        // Where a key can't be read, TLS passes through. `doctor` reports a file that Postgres needs.
+        let own = OperatorTLS(instance, shared: shared)
+        if own.namesCertificate { text += (try? own.key()) ?? "" }
+        text += instance.replicationTLS.flatMap { try? OperatorTLS.text(of: $0.memberFile) } ?? ""
+        try Files.replaceIfDifferent(Self.path(instance), text)
+    }
+
+    public static func remove(of instance: PostgresInstance) throws {
+        if Files.exists(path(instance)) { try Files.removeDurably(path(instance)) }
+    }
+
+    /// Postgres must see the certificate of such a client itself.
+    private var passedNetworks: [IPNetwork] {
+        let networks = securities.compactMap(\.access).flatMap { policy -> [IPNetwork] in
+            guard let rules = try? HBARule.all(in: policy.rules) else { return IPNetwork.everywhere }
+            return rules.filter { $0.method == "cert" || $0.options.contains { $0.name == "clientcert" } }
+                .flatMap { rule in
+                    if case .network(let network) = rule.address { [network] } else { IPNetwork.everywhere }
+                }
+        }
+        return Set(networks).sorted()
+    }
+}

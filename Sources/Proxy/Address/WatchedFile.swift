@@ -1,0 +1,42 @@
+internal import Glibc
+internal import Platform
+
+struct UnusableFile: Error, Equatable, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+/// A file of the agent in the runtime directory, read again whenever it has changed.
+struct WatchedFile<Value> {
+    private static var mostBytes: Int { 1 << 20 }
+
+    let path: String
+    private let parse: (String) throws(UnusableFile) -> Value
+    private var known: (stamp: [Int], value: Result<Value, UnusableFile>)?
+
+    init(_ path: String, _ parse: @escaping (String) throws(UnusableFile) -> Value) {
+        (self.path, self.parse) = (path, parse)
+    }
+
+    mutating func value() throws(UnusableFile) -> Value {
+        var status = stat()
+        guard stat(path, &status) == 0 else {
+            throw UnusableFile(SystemError(call: "stat", code: errno).reason)
+        }
+        let stamp = [
+            Int(truncatingIfNeeded: status.st_ino), status.st_size, status.st_ctim.tv_sec,
+            status.st_ctim.tv_nsec,
+        ]
+        if let known, known.stamp == stamp { return try known.value.get() }
+        let text: String
+        do {
+            text = try Files.readText(path, limit: Self.mostBytes)
+        } catch {
+            throw UnusableFile(error.reason)
+        }
+        let value = Result { () throws(UnusableFile) in try parse(text) }
+        known = (stamp, value)
+        return try value.get()
+    }
+}

@@ -1,0 +1,41 @@
+internal import Glibc
+public import Platform
+
+/// Asks the local proxy on a connection of its own, so that no directive waits.
+public final class ProxyCall {
+    private let loop: EventLoop
+    private let fd: Int32
+    private let deadline: Int64
+
+    /// - Returns: nil when no proxy listens.
+    public init?(in runtimeDirectory: String, on loop: EventLoop, until deadline: Int64) {
+        let path = ProxyServer.socketPath(runtimeDirectory)
+        guard let fd = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
+        (self.loop, self.fd, self.deadline) = (loop, fd, deadline)
+    }
+
+    deinit { close(fd) }
+
+    /// - Parameter done: called on the loop; with nil when the proxy gives no whole list by the deadline.
+    public func listClients(after known: [ProxiedClient] = [], _ done: @escaping ([ProxiedClient]?) -> Void) {
+        ask(.askClients(from: known.count)) { [self] answer in
+            guard case .clients(let page) = answer else { return done(nil) }
+            if page.isEmpty { done(known) } else { listClients(after: known + page, done) }
+        }
+    }
+
+    /// - Parameter done: called on the loop; with nil when the proxy does not answer by the deadline.
+    public func give(_ order: SessionOrder, _ done: @escaping (SessionTally?) -> Void) {
+        ask(.order(order)) { answer in
+            if case .tally(let tally) = answer { done(tally) } else { done(nil) }
+        }
+    }
+
+    private func ask(_ message: Message, _ answered: @escaping (Message?) -> Void) {
+        guard case .bytes = try? Sockets.write(fd, message.text.utf8) else { return answered(nil) }
+        loop.once(fd, .read, until: deadline) { [self] isReady in
+            let packet = isReady ? Sockets.take(from: fd, atMost: Message.limit) : nil
+            answered(packet.flatMap { Message(String(decoding: $0, as: UTF8.self)) })
+        }
+    }
+}

@@ -1,0 +1,204 @@
+internal import Platform
+
+/// Why a session ends at a planned change of the primary. Programs rely on the raw values.
+public enum SessionObstacle: String, Error, CaseIterable, Sendable {
+    case passedThrough = "passed_through"
+    case login
+    case replication
+    case optedOut = "opted_out"
+    case transaction
+    case temporaryObjects = "temporary_objects"
+    case heldCursor = "held_cursor"
+    case advisoryLock = "advisory_lock"
+    case computedSetting = "computed_setting"
+    case tooLarge = "too_large"
+    case unreadable
+    case passwordChanged = "password_changed"
+    case loginRefused = "login_refused"
+    case setting
+    case statement
+    case notifications
+    case history
+    case timeout
+
+    /// Completes "the session can't move:".
+    public var reason: String {
+        switch self {
+        case .passedThrough: "the proxy only passes it through"
+        case .login: "its login can't be repeated"
+        case .replication: "it is a replication connection"
+        case .optedOut: "it has set \(SessionImage.optOut) to off"
+        case .transaction: "its transaction outlasts drain_timeout"
+        case .temporaryObjects: "it has temporary objects"
+        case .heldCursor: "it has a cursor WITH HOLD"
+        case .advisoryLock: "it holds an advisory lock"
+        case .computedSetting: "row-level security may read a setting whose name is computed"
+        case .tooLarge: "its state exceeds the proxy's limits"
+        case .unreadable: "its state can't be read"
+        case .passwordChanged: "its password was changed"
+        case .loginRefused: "the new primary refuses its login"
+        case .setting: "a setting can't be restored, or its default has changed"
+        case .statement: "a prepared statement can't be restored as it was"
+        case .notifications: "it may have missed a notification"
+        case .history: "the primary is not known to have all its commits"
+        case .timeout: "no primary took it within proxy_hold_time"
+        }
+    }
+
+    /// "2: it has temporary objects; 1: …"
+    public static func listed(_ counts: [SessionObstacle: some BinaryInteger]) -> String {
+        allCases.compactMap { obstacle in counts[obstacle].map { "\($0): \(obstacle.reason)" } }
+            .joined(separator: "; ")
+    }
+}
+
+extension Refusal {
+    static func cut(by obstacle: SessionObstacle) -> Refusal {
+        Refusal(
+            kind: nil, state: cut.state,
+            message: "\(cut.message), and the session can't move: \(obstacle.reason)",
+            hint: cut.hint)
+    }
+}
+
+/// What the primary's agent has every proxy do with its kept sessions. The answer is a `SessionTally`.
+public struct SessionOrder: Equatable, Sendable {
+    public enum Step: Equatable, Sendable {
+        /// Read the sessions' images while their clients go on.
+        case survey
+        /// Hold each session before its next transaction.
+        case hold
+        /// Let the held sessions go on until the next `hold`: an open transaction may wait for one of them.
+        case excuse
+        /// The drain is over. So many workers of all proxies have listeners.
+        case seal(groups: Int)
+    }
+
+    /// The last statement of a listener that is read. The drain must spare its server process.
+    public static let listenerMark = "select 'matriarch keeps this listener'"
+
+    /// Of the primary that gives the order.
+    public let epoch: UInt64
+    public let step: Step
+    /// The answer comes after this many nanoseconds at the latest.
+    public let timeout: Int64
+
+    public init(epoch: UInt64, _ step: Step, timeout: Int64) {
+        (self.epoch, self.step, self.timeout) = (epoch, step, min(max(timeout, 0), Limit.imageAge))
+    }
+
+    public init?(_ text: String) {
+        let fields = Fields(text)
+        let steps = [Step.survey, .hold, .excuse, .seal(groups: fields.number("groups") ?? 0)]
+        guard let epoch: UInt64 = fields.number("epoch"), let timeout: Int64 = fields.number("timeout"),
+            let step = steps.first(where: { $0.word == fields["step"] })
+        else { return nil }
+        self.init(epoch: epoch, step, timeout: timeout)
+    }
+
+    public var text: String {
+        let text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout)"
+        if case .seal(let groups) = step { return text + " groups=\(groups)" }
+        return text
+    }
+}
+
+extension SessionOrder.Step {
+    fileprivate var word: String {
+        switch self {
+        case .survey: "survey"
+        case .hold: "hold"
+        case .excuse: "excuse"
+        case .seal: "seal"
+        }
+    }
+}
+
+/// Counts of the sessions with the primary.
+public struct SessionTally: Equatable, Sendable {
+    public var movable = 0
+    /// In a transaction, or logging in.
+    public var busy = 0
+    public var unmovable: [SessionObstacle: Int] = [:]
+    /// The number of workers that hold a session that listens.
+    public var groups = 0
+
+    public init() {}
+
+    public mutating func add(_ other: SessionTally) {
+        (movable, busy, groups) = (movable + other.movable, busy + other.busy, groups + other.groups)
+        unmovable.merge(other.unmovable, uniquingKeysWith: +)
+    }
+
+    public init?(_ text: String) {
+        let fields = Fields(text)
+        let count = { (key: String) in (fields.number(key) as UInt32?).map { Int($0) } }
+        guard let movable = count("movable"), let busy = count("busy") else { return nil }
+        (self.movable, self.busy, groups) = (movable, busy, count("groups") ?? 0)
+        for obstacle in SessionObstacle.allCases { unmovable[obstacle] = count(obstacle.rawValue) }
+    }
+
+    public var text: String {
+        let reasons = SessionObstacle.allCases.compactMap { kind in
+            unmovable[kind].map { " \(kind.rawValue)=\($0)" }
+        }
+        return "movable=\(movable) busy=\(busy) groups=\(groups)\(reasons.joined())"
+    }
+}
+
+extension SessionTally {
+    init(of sessions: some Sequence<Session>, forSurvey: Bool) {
+        for session in sessions {
+            guard let kept = session.kept else {
+                if session.isUnkept { unmovable[.passedThrough, default: 0] += 1 }
+                if session.isOpening, !forSurvey { busy += 1 }
+                continue
+            }
+            switch forSurvey ? kept.prospect : kept.standing {
+            case .movable: movable += 1
+            case .busy: busy += 1
+            case .unmovable(let obstacle): unmovable[obstacle, default: 0] += 1
+            case nil: break
+            }
+            if kept.phase == .held, kept.move?.isListener == true { groups = 1 }
+        }
+    }
+}
+
+extension KeptSession {
+    enum Standing: Equatable {
+        case movable
+        case busy
+        case unmovable(SessionObstacle)
+    }
+
+    /// Under a hold; nil for a client that does not get on with its login.
+    var standing: Standing? {
+        switch phase {
+        case .held, .flushing, .detached, .asking: return .movable
+        case .connecting: return session.isWaiting ? .movable : .busy
+        case .reading, .loggingIn, .restoring, .listening: return .busy
+        case .greeting, .relaying:
+            if !transcript.isLoggedIn { return BootClock.now() < answeredAt + Limit.answer ? .busy : nil }
+            return isReplication || transcript.isConfused ? knownObstacle.map(Standing.unmovable) : .busy
+        }
+    }
+
+    /// By the last survey.
+    fileprivate var prospect: Standing? {
+        guard transcript.isLoggedIn else { return nil }
+        if let obstacle = knownObstacle { return .unmovable(obstacle) }
+        return move.map { $0.prospect ?? .busy }
+    }
+}
+
+extension Session {
+    /// A client of this proxy whose bytes are only relayed.
+    var isUnkept: Bool { kept == nil && arrival == nil && stage == .relaying && !packet.isCancel }
+
+    /// A client on its way to the primary, which will be kept.
+    fileprivate var isOpening: Bool {
+        guard arrival == nil, !packet.isCancel else { return false }
+        return [.connecting, .introducing, .negotiating, .handshaking, .greeting].contains(stage)
+    }
+}

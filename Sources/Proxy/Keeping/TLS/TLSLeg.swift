@@ -1,0 +1,116 @@
+internal import CProxyTLS
+internal import Platform
+
+/// The proxy's end of a TLS connection with a client or a server. One thread uses it at a time.
+final class TLSLeg: @unchecked Sendable {
+    /// The room for results, which all legs of a worker share. Each call overwrites it.
+    final class Room {
+        fileprivate let plain = UnsafeMutablePointer<UInt8>.allocate(capacity: Int(TLS_ROOM_BYTES))
+        fileprivate let cipher = UnsafeMutablePointer<UInt8>.allocate(capacity: Int(TLS_ROOM_BYTES))
+
+        deinit {
+            plain.deallocate()
+            cipher.deallocate()
+        }
+    }
+
+    struct Decrypted {
+        let plain: Bytes
+        /// What the peer must get: a part of the handshake, or an alert.
+        let answer: Bytes
+        let isClosed: Bool
+        let hasFailed: Bool
+    }
+
+    static let chunkBytes = Int(TLS_CHUNK_BYTES)
+
+    let handle: OpaquePointer
+    /// That of the worker that has the leg.
+    var room: Room
+
+    /// A leg to a server.
+    convenience init?(in room: Room) { self.init(tls_load() ? tls_connect() : nil, room) }
+
+    fileprivate init?(_ handle: OpaquePointer?, _ room: Room) {
+        guard let handle else { return nil }
+        (self.handle, self.room) = (handle, room)
+    }
+
+    deinit { tls_free(handle) }
+
+    var isEstablished: Bool { tls_is_established(handle) }
+
+    /// The data that binds a SCRAM exchange to the server's certificate.
+    var binding: [UInt8] {
+        var binding = [UInt8](repeating: 0, count: Int(TLS_BINDING_BYTES))
+        let count = tls_binding(handle, &binding)
+        return Array(binding[..<count])
+    }
+
+    /// - Parameter bytes: at most `chunkBytes`, as for `encrypt`.
+    func decrypt(_ bytes: Bytes) -> Decrypted {
+        var (plain, answer) = (
+            tls_output(start: room.plain, count: 0), tls_output(start: room.cipher, count: 0)
+        )
+        let outcome = tls_decrypt(handle, bytes.start, bytes.count, &plain, &answer)
+        return Decrypted(
+            plain: Bytes(plain), answer: Bytes(answer), isClosed: outcome == TLS_CLOSED,
+            hasFailed: outcome == TLS_FAILED)
+    }
+
+    func encrypt(_ bytes: Bytes) -> Bytes? {
+        var output = tls_output(start: room.cipher, count: 0)
+        return tls_encrypt(handle, bytes.start, bytes.count, &output) ? Bytes(output) : nil
+    }
+
+    /// The alert that ends the connection in order.
+    func close() -> Bytes {
+        var output = tls_output(start: room.cipher, count: 0)
+        tls_close(handle, &output)
+        return Bytes(output)
+    }
+
+    /// A leg to a client that shows the certificates of this leg's server; nil without that server's key.
+    func mirrored(by keys: ServerKeys) -> TLSLeg? { TLSLeg(tls_accept(keys.handle, handle), room) }
+}
+
+/// The private keys that the cluster's servers may have.
+final class ServerKeys {
+    fileprivate let handle: OpaquePointer
+
+    /// - Parameter text: in PEM form.
+    init?(_ text: String) {
+        guard tls_load(), let handle = tls_keys_new() else { return nil }
+        self.handle = handle
+        var block: [UInt8] = []
+        for line in [UInt8](text).split(separator: UInt8(ascii: "\n")) {
+            block += line + [UInt8(ascii: "\n")]
+            guard line.starts(with: "-----END ".utf8) else { continue }
+            tls_keys_add(handle, block, block.count)
+            block = []
+        }
+    }
+
+    deinit { tls_keys_free(handle) }
+
+    func know(_ server: TLSLeg) -> Bool { tls_keys_know(handle, server.handle) }
+}
+
+extension Bytes {
+    fileprivate init(_ output: tls_output) { self.init(start: output.start, count: output.count) }
+
+    fileprivate var start: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
+}
+
+extension Pipe {
+    /// Writes plain text, through TLS if there is any.
+    mutating func write(_ bytes: Bytes, to sink: Int32, through tls: TLSLeg?) -> Outcome {
+        guard let tls else { return write(bytes, to: sink) }
+        for start in stride(from: 0, to: bytes.count, by: TLSLeg.chunkBytes) {
+            guard let record = tls.encrypt(Bytes(rebasing: bytes[start...].prefix(TLSLeg.chunkBytes))),
+                write(record, to: sink) == .goOn
+            else { return .broken }
+        }
+        return .goOn
+    }
+}

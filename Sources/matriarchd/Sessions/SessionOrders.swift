@@ -1,0 +1,121 @@
+import Config
+import Consensus
+import Platform
+import Postgres
+import Proxy
+import Supervision
+
+/// Gives the proxies of all members the primary's orders for their kept sessions, and passes such orders on
+/// to this node's proxy (docs/internals/sessions.md: A move).
+///
+/// `@unchecked Sendable`: other threads only call the methods of `SessionMover`, which post their work to the
+/// loop.
+final class SessionOrders: @unchecked Sendable {
+    /// The time that an answer gets beyond the timeout of its order.
+    private static let margin = Duration.milliseconds(500)
+    private static let surveyTime = Duration.seconds(15)
+    /// Held sessions are excused after this time, and then for so long, in case a transaction waits for one.
+    private static let holdTime = Duration.seconds(1)
+    private static let excuseTime = Duration.milliseconds(100)
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    private let peers: PeerQuestions
+    /// The members that have answered each order of this switchover. No client waits for a silent one twice.
+    private var attentive: [MemberID]?
+    /// What the last hold has left.
+    private let held = Published(SessionTally())
+
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+        peers.serve(PeerRequests.keptSessions) { text, reply in
+            guard let order = SessionOrder(text) else { return }
+            let deadline = BootClock.now() + order.timeout + Self.margin.nanoseconds / 2
+            guard let call = ProxyCall(in: node.configuration.runtimeDirectory, on: loop, until: deadline)
+            else {
+                return reply(SessionTally().text)
+            }
+            call.give(order) { reply($0?.text) }
+        }
+    }
+
+    private var reachable: [MemberID] { node.status().members.filter(\.reachable).map { MemberID($0.name) } }
+
+    /// What a switchover would do with the sessions, in sentences.
+    func forecast(_ done: @escaping ([String]) -> Void) {
+        guard let document = node.document, document.keepsSessions else { return done([]) }
+        give(.survey, to: reachable, timeout: Self.surveyTime) { tally, answered in
+            var lines = ["sessions that move to the new primary: \(tally.movable)"]
+            if tally.busy > 0 {
+                lines.append(
+                    "sessions that move if their transaction ends within drain_timeout: \(tally.busy)")
+            }
+            if !tally.unmovable.isEmpty {
+                let count = tally.unmovable.values.reduce(0, +)
+                lines.append("sessions that end: \(count) (\(SessionObstacle.listed(tally.unmovable)))")
+            }
+            let silent = document.members.map(\.id).filter { !answered.contains($0) }.map(\.name)
+            done(lines + silent.map { "the sessions through \($0) end: it does not answer, or is too old" })
+        }
+    }
+
+    private func give(
+        _ step: SessionOrder.Step, to members: [MemberID], timeout: Duration,
+        _ done: @escaping (SessionTally, _ answered: [MemberID]) -> Void
+    ) {
+        let timeout = max(timeout, .zero)
+        let epoch = node.document?.currentLineage?.epoch ?? 0
+        let order = SessionOrder(epoch: epoch, step, timeout: timeout.nanoseconds)
+        peers.askAll(members, PeerRequests.keptSessions, order.text, within: timeout + Self.margin) {
+            answers in
+            var (sum, answered) = (SessionTally(), [MemberID]())
+            for answer in answers.all {
+                guard let tally = answer.value.flatMap(SessionTally.init) else { continue }
+                sum.add(tally)
+                answered.append(answer.member)
+            }
+            done(sum, answered)
+        }
+    }
+
+    private func giveAndWait(_ step: SessionOrder.Step, timeout: Duration) -> SessionTally {
+        let mailbox = Published<SessionTally?>(nil)
+        loop.post { [self] in
+            give(step, to: step == .survey ? reachable : attentive ?? reachable, timeout: timeout) { [self] in
+                (mailbox.value, attentive) = ($0, $1)
+            }
+        }
+        // The loop does not answer once the agent exits.
+        Deadline.poll(for: max(timeout, .zero) + Self.margin * 2, every: .microseconds(500)) {
+            mailbox.value != nil
+        }
+        return mailbox.value ?? SessionTally()
+    }
+}
+
+extension SessionOrders: SessionMover {
+    var listenerMark: String { SessionOrder.listenerMark }
+
+    func prepare(until deadline: Int64) {
+        _ = giveAndWait(.survey, timeout: min(Self.surveyTime, .nanoseconds(deadline - BootClock.now())))
+    }
+
+    func hold(until deadline: Int64) {
+        while true {
+            let left = Duration.nanoseconds(deadline - BootClock.now())
+            // The last round is long enough for the transactions that excused sessions have begun.
+            let isLast = left < Self.holdTime * 2
+            held.value = giveAndWait(.hold, timeout: isLast ? left : Self.holdTime)
+            if isLast || held.value.busy == 0 { return }
+            _ = giveAndWait(.excuse, timeout: .zero)
+            Deadline.pause(Self.excuseTime)
+        }
+    }
+
+    func seal() {
+        let tally = held.value
+        if tally.groups > 0 || tally.busy > 0 {
+            _ = giveAndWait(.seal(groups: tally.groups), timeout: Self.holdTime)
+        }
+    }
+}

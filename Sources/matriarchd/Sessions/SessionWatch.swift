@@ -1,0 +1,65 @@
+import Config
+import Consensus
+import Platform
+import Postgres
+import Proxy
+import Supervision
+
+/// While sessions are kept: gives this node's proxy the servers' keys, and records what became of its
+/// sessions.
+final class SessionWatch {
+    private let node: any NodeView
+    private let loop: EventLoop
+    private let limit = BackgroundJob.Limit(1)
+    /// What the keys were last written for; `isOn` is nil before the first look.
+    private var written: (isOn: Bool?, committed: Int?, accepted: Int?)
+    private var failure: String?
+    private var counted: (moved: UInt64, ended: [SessionObstacle: UInt64])?
+    var tell: (EventKind, EventRecord.Level, String) -> Void = { _, _, _ in }
+
+    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+
+    /// The agent calls this after every step of the node.
+    ///
+    /// - Parameter accepted: the security part of the newest document, committed or not.
+    func follow(_ document: ClusterDocument?, accepted: Security?) {
+        guard let document, !limit.isReached else { return }
+        let isOn = document.keepsSessions
+        let wanted = (
+            Optional(isOn), isOn ? document.security?.revision : nil, isOn ? accepted?.revision : nil
+        )
+        guard wanted != written else { return }
+        written = wanted
+        let instance = node.configuration.postgresInstance
+        let keys = isOn ? SessionKeys(instance, document: document, accepted: accepted) : nil
+        BackgroundJob("session-keys", on: loop).run(limit: limit) {
+            try keys?.write() ?? SessionKeys.remove(of: instance)
+        } then: { [weak self] result in
+            let text = result.map { _ in String?.none }.get {
+                "the proxy lacks the keys to keep TLS sessions: \($0)"
+            }
+            if let text, text != self?.failure { self?.tell(.certificate, .warning, text) }
+            self?.failure = text
+        }
+    }
+
+    /// Takes each sample of the proxy's counters.
+    func note(_ state: ProxyState?) {
+        // An operator's key may have changed on disk.
+        if written.isOn == true { written.isOn = nil }
+        guard let state, state.moving == 0 else { return }
+        defer { counted = (state.moved, state.ended) }
+        guard let counted else { return }
+        // The counters begin anew with the proxy.
+        let growth = { (now: UInt64, before: UInt64) in now >= before ? now - before : now }
+        var ended = state.ended
+        for (obstacle, count) in ended { ended[obstacle] = growth(count, counted.ended[obstacle] ?? 0) }
+        ended = ended.filter { $0.value > 0 }
+        let (moved, lost) = (growth(state.moved, counted.moved), ended.values.reduce(0, +))
+        guard moved + lost > 0 else { return }
+        let reasons = lost == 0 ? "" : ", and \(lost) ended (\(SessionObstacle.listed(ended)))"
+        tell(
+            .sessionsMoved, lost == 0 ? .notice : .warning,
+            "of the sessions through \(node.me), \(moved) moved to the new primary\(reasons)")
+    }
+}

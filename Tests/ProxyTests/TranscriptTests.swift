@@ -1,0 +1,152 @@
+import Platform
+import Testing
+
+@testable import Proxy
+
+/// What the proxy concludes from the messages of a kept session.
+@Suite struct TranscriptTests {
+    private static func query(_ text: String) -> [UInt8] { Frame("Q", [UInt8](text) + [0]).bytes }
+    private static func parse(_ name: String, _ text: String) -> [UInt8] {
+        Frame("P", [UInt8]("\(name)\0\(text)\0\0\0")).bytes
+    }
+    private static func bind(_ statement: String, _ value: String = "") -> [UInt8] {
+        let head = [UInt8]("\0\(statement)\0\0\0\0\u{1}")
+        return Frame("B", head + UInt32(value.utf8.count).bigEndianBytes + value.utf8 + [0, 0]).bytes
+    }
+
+    /// Messages by their types. `I` and `T` stand for ReadyForQuery with that status.
+    private static func messages(_ types: String) -> [UInt8] {
+        types.unicodeScalars.flatMap {
+            "IT".unicodeScalars.contains($0) ? Frame("Z", [UInt8($0.value)]).bytes : Frame($0).bytes
+        }
+    }
+
+    /// Takes turns, the client first, after a login. Each byte comes alone, and then all at once.
+    private func transcripts(_ turns: [UInt8]...) -> [Transcript] {
+        [1, 1 << 30].map { size in
+            var transcript = Transcript()
+            for (index, turn) in ([Frame("R", [0, 0, 0, 0]).bytes + Self.messages("I")] + turns).enumerated()
+            {
+                for start in stride(from: 0, to: turn.count, by: size) {
+                    turn[start...].prefix(size).withUnsafeBytes {
+                        if index % 2 == 0 {
+                            transcript.takeFromServer($0)
+                        } else {
+                            _ = transcript.takeFromClient($0)
+                        }
+                    }
+                }
+            }
+            return transcript
+        }
+    }
+
+    @Test(arguments: [
+        ("Q", "CI", "", "", true), ("Q", "CT", "", "", false), ("QQ", "CI", "", "", false),
+        ("PBEH", "12C", "", "", false), ("PBEH", "12C", "S", "I", true),
+        ("PBESPBES", "12CI12C", "", "", false),
+        // A Sync alone is answered, or during COPY ignored.
+        ("S", "I", "Q", "", false), ("SQ", "I", "", "", false), ("PBES", "12G", "dcS", "CI", true),
+        ("PBES", "12GEI", "dcSQ", "I", false), ("Q", "G", "dfS", "EII", true),
+        // A notification is no answer.
+        ("SQ", "ANI", "", "", false), ("Q", "CIA", "", "", true),
+    ])
+    func aSessionIsIdleWhenAllIsAnswered(
+        _ first: String, _ answer: String, _ second: String, _ secondAnswer: String, isIdle: Bool
+    ) {
+        let turns = [first, answer, second, secondAnswer].map(Self.messages)
+        for transcript in transcripts(turns[0], turns[1], turns[2], turns[3]) {
+            #expect(transcript.isIdle == isIdle && !transcript.isConfused)
+        }
+    }
+
+    @Test(arguments: [
+        ("", "", "QQ", 0), ("Q", "CT", "QQ", 1), ("Q", "CT", "PBESP", 4), ("PB", "", "ESP", 2),
+        ("Q", "G", "dcQ", 2),
+        ("Q", "", "Q", 0),
+    ])
+    func aHoldStopsBeforeTheNextTransaction(_ sent: String, _ answer: String, _ next: String, passed: Int) {
+        for var transcript in transcripts(Self.messages(sent), Self.messages(answer)) {
+            let count = Self.messages(next).withUnsafeBytes { transcript.takeFromClient($0, holding: true) }
+            #expect(count == 5 * passed)
+        }
+    }
+
+    @Test(arguments: [
+        ("set app.a = 1; SET LOCAL App.B to 2", ["app.a", "app.b"]),
+        (#"set session "app"."a" = 1"#, ["app.a"]),
+        ("select pg_catalog.set_config(E'a.b.c', 'x.y', false), current_setting($$a.d$$)", ["a.b.c", "a.d"]),
+        ("update t set a = 'x.y', b = 1.5 offset 2.0", []), ("set work_mem = 1; select a.b", []),
+        ("set a$1.b$c = 1", ["a$1.b$c"]),
+        ("reset app.a; reset all", ["app.a"]),
+    ])
+    func namesOfCustomSettingsAreFound(_ text: String, names: [String]) {
+        for transcript in transcripts(Self.query(text)) + transcripts(Self.parse("s", text)) {
+            #expect(transcript.settings.names == Set(names.map { [UInt8]($0) }))
+        }
+    }
+
+    @Test func aNameMayBeAParameter() {
+        let statements = Self.parse("s", "select set_config($1, '', false)") + Self.parse("t", "select $1")
+        for transcript in transcripts(statements + Self.bind("s", "app.a") + Self.bind("t", "app.b")) {
+            #expect(transcript.settings.names == [[UInt8]("app.a")])
+        }
+    }
+
+    @Test func tooManyNamesAreNotForgottenSilently() {
+        let text = (0...Limit.settingNames).map { "set app.a\($0) = 1;" }.joined()
+        for transcript in transcripts(Self.query(text)) { #expect(transcript.settings.isIncomplete) }
+    }
+
+    @Test func theUnnamedStatementIsKnownOnlyWhileItIsCertain() {
+        let parse = Self.parse("", "select")
+        #expect(transcripts(parse).allSatisfy { $0.unnamed == .known(Array(parse[5...])) })
+        #expect(transcripts(parse, Self.messages("E")).allSatisfy { $0.unnamed == .unknown })
+        #expect(transcripts(parse + Self.query("")).allSatisfy { $0.unnamed == .none })
+        for (next, isNeeded) in [
+            (Self.bind(""), true), (Self.bind("s"), false), (parse + Self.bind(""), false),
+        ] {
+            var transcript = transcripts()[0]
+            transcript.unnamed = .lost
+            next.withUnsafeBytes { _ = transcript.takeFromClient($0) }
+            #expect(transcript.needsLostStatement == isNeeded)
+        }
+    }
+
+    @Test func anImpossibleLengthEndsAllKnowledge() {
+        for transcript in transcripts([UInt8(ascii: "Q"), 0, 0, 0, 3] + Self.messages("S")) {
+            #expect(transcript.isConfused && !transcript.isIdle)
+        }
+    }
+
+    /// The exchange is the example of RFC 7677.
+    @Test func aLoginIsRepeatedOnlyWithItsOwnPassword() throws {
+        let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
+        let offer = Frame("R", [0, 0, 0, 10] + "SCRAM-SHA-256\0\0".utf8)
+        var first = FirstLogin()
+        first.take(fromServer: offer)
+        first.take(fromClient: Frame("p", [UInt8]("SCRAM-SHA-256\0\0\0\0 n,,n=user,r=rOprNGfwEbeRWgbNEkqO")))
+        first.take(
+            fromServer: Frame("R", [0, 0, 0, 11] + "r=\(nonce),s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096".utf8))
+        #expect(!first.canBeRepeated)
+        first.take(
+            fromClient: Frame(
+                "p", [UInt8]("c=biws,r=\(nonce),p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=")))
+        let (stored, server) = (
+            "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=", "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
+        )
+        func prove(_ keys: String, isStranger: Bool = false) throws(SessionObstacle) -> RepeatedLogin {
+            var login = RepeatedLogin(first, verifier: Verifier(keys), binding: [], isStranger: isStranger)
+            let own = try login.answer(offer).suffix(38)
+            _ = try login.answer(Frame("R", [0, 0, 0, 11] + own + "more,s=c2FsdA==,i=1".utf8))
+            return login
+        }
+        #expect(throws: SessionObstacle.passwordChanged) { try prove("\(server):\(server)") }
+        #expect(throws: SessionObstacle.loginRefused) { try prove("\(stored):\(server)", isStranger: true) }
+        // A server that does not know the password gets no further.
+        for answer in [[0, 0, 0, 0], [0, 0, 0, 12] + "v=\(server)".utf8, [0, 0, 0, 3]] as [[UInt8]] {
+            var login = try prove("\(stored):\(server)")
+            #expect(throws: SessionObstacle.loginRefused) { try login.answer(Frame("R", answer)) }
+        }
+    }
+}
