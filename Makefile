@@ -53,7 +53,7 @@ check: postgres      ## lint and the suites that need no cluster; ONLY=word narr
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
 	@$(TIERS) test --only '$(ONLY)'
 
-test-long: postgres  ## all other tests; PART=clusters, clients, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
+test-long: postgres  ## all other tests; PART=clusters, clients, sessions, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
 
 lint:                ## formatting, as .swift-format says, of the files that have changed since it last passed
@@ -62,10 +62,11 @@ lint:                ## formatting, as .swift-format says, of the files that hav
 simulate: build      ## the deciding code in a hostile simulated world; SEED=7 traces one, SEEDS=1..5000 runs many
 	nice -n 19 $(BIN)/matriarch-simulate $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1, as root
+nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1 SESSIONS=1, as root
 	$(if $(OPERATOR),scripts/postgres 18 $(if $(PG_MAJOR),,&& scripts/postgres-minors))
 	$(BIN)/matriarch-nemesis $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(NODES),--nodes $(NODES)) $(if $(ARCHIVE),--archive) $(if $(OPERATOR),--operator) \
+		$(if $(SESSIONS),--keep-sessions) \
 		--history .build/nemesis-$(shell date +%s).jsonl
 
 soak: build postgres ## pgbench with a failover each minute: nothing may grow; MINUTES=120, as root

@@ -61,9 +61,13 @@ def with_asyncpg():
     import asyncpg
 
     run = asyncio.new_event_loop().run_until_complete
-    connection = run(asyncpg.connect(URL))
+
+    async def connect():
+        return await asyncpg.create_pool(URL, min_size=2, max_size=2)
+
+    pool = run(connect())
     while True:
-        run(connection.execute("insert into notes values ($1, $2)", NAME, (yield)))
+        run(pool.execute("insert into notes values ($1, $2)", NAME, (yield)))
 
 
 def main():

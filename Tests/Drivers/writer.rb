@@ -7,7 +7,7 @@ require "uri"
 $stdout.sync = true
 name = ARGV.fetch(0)
 url = ENV.fetch("DATABASE_URL")
-local = URI.parse(url).tap { |parsed| parsed.port = 5433 }.to_s if name == "uri"
+local = URI.parse(url).tap { |parsed| parsed.port = Integer(ENV.fetch("READ_PORT", 5433)) }.to_s if name == "uri"
 writer = reader = nil
 (1..).each do |number|
   sleep 0.05

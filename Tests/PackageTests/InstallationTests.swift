@@ -324,6 +324,30 @@ struct InstallationTests {
         try primary.type("systemctl stop load")
     }
 
+    @Test("Following the page on kept sessions lets them live through an upgrade and a switchover")
+    func keptSessions() throws {
+        let cluster = try cluster()
+        let home = try cluster.standby()
+        try home.type(try Manual.blocks("sessions", "Turn it on")[0])
+        let password = "PGPASSWORD=$(cat /var/lib/matriarch/state/operator_password)"
+        let bench = "/usr/lib/postgresql/\(SystemdCluster.postgres)/bin/pgbench -h localhost -U postgres"
+        try home.type("\(password) \(bench) -i -q postgres")
+        let load = "\(bench) -n -M prepared -R 50 -c 2 -T 1000 postgres"
+        try home.type("systemd-run -q --unit=kept --setenv=\(password) \(load)")
+        home.waitFor("matriarch switchover --dry-run | grep -q 'move to the new primary: 2'")
+        try home.type("rm -f matriarch_*.deb")
+        try home.take(try cluster.package(version: "97"))
+        try home.type("apt-get install -y --allow-downgrades ./matriarch_*.deb")
+        home.waitFor("grep -qx matriarch-tls /proc/*/comm")
+        try home.type("matriarch switchover")
+        home.waitFor("matriarch events | grep -q '2 moved to the new primary'")
+        #expect(try home.attempt("journalctl -u kept | grep -i -e error -e aborted -e fatal").output == "")
+        try home.type("systemctl is-active kept && systemctl stop kept")
+        home.waitFor("! grep -qx matriarch-tls /proc/*/comm")
+        try home.type("matriarch config set proxy_sessions=close")
+        try cluster.waitUntilWhole()
+    }
+
     @Test("A restart of the node brings in the new guard; a stop ends all in order")
     func stopping() throws {
         let cluster = try cluster()

@@ -13,6 +13,8 @@ extension Tag {
     @Tag public static var slowOnPostgres: Self
     /// `PART=clients`.
     @Tag public static var clients: Self
+    /// `PART=sessions`.
+    @Tag public static var sessions: Self
     /// `PART=backups`.
     @Tag public static var backupFaults: Self
     /// `PART=moving`.

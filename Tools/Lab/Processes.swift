@@ -44,7 +44,11 @@ public enum Processes {
         let those = belonging(to: marks).filter { executable($0.pid).hasSuffix("/" + program) }
         let parents = Set(those.map(\.pid))
         // A trial server of the agent is a postmaster too.
-        return those.first { !parents.contains($0.parent) && !isTrialServer($0) }
+        return those.first { !parents.contains($0.parent) && !isTrialServer($0) && !isTLSRelay($0) }
+    }
+
+    private static func isTLSRelay(_ process: Entry) -> Bool {
+        readText("/proc/\(process.pid)/comm") == "matriarch-tls\n"
     }
 
     private static func isTrialServer(_ process: Entry) -> Bool {

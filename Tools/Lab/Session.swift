@@ -12,6 +12,8 @@ public struct Endpoint: Hashable, Sendable {
     public var database: String
     /// With one, the client insists on TLS and verifies the server's certificate by this file.
     public var rootCertificate: String?
+    /// More of libpq's connection parameters, which win over the others.
+    public var parameters: [String: String] = [:]
 
     public init(
         node: String, address: String, port: Int, user: String = "postgres", password: String = "",
@@ -57,6 +59,7 @@ public enum SessionError: Error, Sendable, CustomStringConvertible {
 public final class Session {
     private let connection: OpaquePointer
     private let endpoint: Endpoint
+    private var lastWords = ""
 
     /// Connects within the limit.
     public init(_ endpoint: Endpoint, within limit: Duration) throws(SessionError) {
@@ -70,11 +73,20 @@ public final class Session {
             ("gssencmode", "disable"), ("application_name", "matriarch-lab"), ("tcp_user_timeout", "5000"),
             ("keepalives_idle", "5"), ("keepalives_interval", "2"), ("keepalives_count", "3"),
         ]
-        guard let connection = Session.begin(settings) else { throw .broken("libpq has no memory") }
+        guard let connection = Session.begin(settings + endpoint.parameters.map { ($0, $1) }) else {
+            throw .broken("libpq has no memory")
+        }
         self.connection = connection
         self.endpoint = endpoint
-        // libpq prints the server's last messages to stderr otherwise; those that matter come back as errors.
-        PQsetNoticeProcessor(connection, { _, _ in }, nil)
+        // An error that comes between two statements is a notice to libpq.
+        PQsetNoticeProcessor(
+            connection,
+            { own, text in
+                guard let own, let text = text.map({ String(cString: $0) }), text.hasPrefix("FATAL") else {
+                    return
+                }
+                Unmanaged<Session>.fromOpaque(own).takeUnretainedValue().lastWords = text
+            }, Unmanaged.passUnretained(self).toOpaque())
         try Session.establish(connection, endpoint, until: .current + limit)
     }
 
@@ -95,19 +107,26 @@ public final class Session {
     @discardableResult
     public func run(_ sql: String, within limit: Duration = .seconds(10)) throws(SessionError) -> [[String?]]
     {
-        if PQsendQuery(connection, sql) != 1 { throw .broken(Session.message(connection)) }
+        if PQsendQuery(connection, sql) != 1 { throw .broken(lastWords + Session.message(connection)) }
         return try answer(to: sql, within: limit)
     }
 
     /// Runs one statement and cancels it, as libpq does for Ctrl-C, as soon as `isDue`.
+    ///
+    /// - Parameter other: gets the cancel instead, as behind a load balancer. Both must have IPv4 addresses.
     @discardableResult
     public func run(
-        _ sql: String, cancelledWhen isDue: () throws -> Bool, within limit: Duration = .seconds(20)
+        _ sql: String, cancelledThrough other: Endpoint? = nil, cancelledWhen isDue: () throws -> Bool,
+        within limit: Duration = .seconds(20)
     ) throws -> [[String?]] {
         guard PQsendQuery(connection, sql) == 1, let cancel = PQgetCancel(connection) else {
             throw SessionError.broken(Session.message(connection))
         }
         defer { PQfreeCancel(cancel) }
+        if let other {
+            // A PGcancel begins with the server's socket address.
+            UnsafeMutablePointer<sockaddr_in>(cancel).pointee.sin_addr.s_addr = inet_addr(other.address)
+        }
         while !(try isDue()) { pause(.milliseconds(20)) }
         var why = [CChar](repeating: 0, count: 256)
         guard PQcancel(cancel, &why, Int32(why.count)) == 1 else {
@@ -129,6 +148,16 @@ public final class Session {
         return try results()
     }
 
+    /// The payloads of the notifications that have come with the answers so far.
+    public func notifications() -> [String] {
+        var payloads: [String] = []
+        while let notification = PQnotifies(connection) {
+            payloads.append(String(cString: notification.pointee.extra))
+            PQfreemem(notification)
+        }
+        return payloads
+    }
+
     /// The first column of the first row.
     public func value(_ sql: String, within limit: Duration = .seconds(10)) throws(SessionError) -> String? {
         try run(sql, within: limit).first?.first ?? nil
@@ -141,7 +170,10 @@ public final class Session {
             defer { PQclear(result) }
             switch PQresultStatus(result) {
             case PGRES_TUPLES_OK, PGRES_COMMAND_OK, PGRES_EMPTY_QUERY: rows = Session.rows(result)
-            default: failure = Session.failure(result)
+            default:
+                // The server's reason comes before libpq's note that the connection is closed.
+                if case .broken = failure { continue }
+                failure = Session.failure(result)
             }
         }
         if let failure { throw failure }

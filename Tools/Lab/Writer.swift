@@ -26,7 +26,7 @@ public final class Writer: Sendable {
     /// Between two logins at a member's own Postgres, which forks for each even while it refuses them.
     private static let loginPause: Duration = .milliseconds(50)
     /// An application's timeout: longer than any switchover, shorter than a person would wait.
-    private static let limit: Duration = .seconds(2)
+    private let limit: Duration
     /// Far above what a test of some minutes writes (3 endpoints x 100 per second); a bound all the same.
     private static let mostRecords = 1_000_000
 
@@ -49,8 +49,10 @@ public final class Writer: Sendable {
     /// - Parameter staysAtStandbys: for the members' own endpoints. A hundred logins a second at each
     ///   standby would take the processor from what is measured.
     public init(
-        through endpoints: [Endpoint], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false
+        through endpoints: [Endpoint], every beat: Duration = Writer.beat, staysAtStandbys: Bool = false,
+        limit: Duration = .seconds(2)
     ) {
+        self.limit = limit
         self.endpoints = endpoints
         self.staysAtStandbys = staysAtStandbys
         self.beat = beat
@@ -126,7 +128,7 @@ public final class Writer: Sendable {
         while !state.withLock({ $0.stopped || $0.acknowledged.count >= Writer.mostRecords }) {
             let began = Moment.current
             do throws(SessionError) {
-                let open = try Session.reusing(session, at: endpoint, within: Writer.limit)
+                let open = try Session.reusing(session, at: endpoint, within: limit)
                 session = open
                 try insert(open, endpoint)
             } catch .refused(let code, let message) {
@@ -146,7 +148,7 @@ public final class Writer: Sendable {
         let id = Writer.lastID.add(1, ordering: .relaxed).newValue
         let sent = Moment.current
         try session.run(
-            "insert into \(Writer.table) values (\(id), '\(endpoint.node)')", within: Writer.limit)
+            "insert into \(Writer.table) values (\(id), '\(endpoint.node)')", within: limit)
         let record = Acknowledged(id: id, endpoint: endpoint.node, sent: sent, at: .current)
         state.withLock { $0.acknowledged.append(record) }
     }

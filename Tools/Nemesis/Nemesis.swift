@@ -15,6 +15,7 @@ public final class Nemesis {
         public var archives = false
         /// Whether an operator works between the faults, and what the cluster says of its health is judged.
         public var hasOperator = false
+        public var keepsSessions = false
         /// Where the history goes.
         public var history = ""
 
@@ -56,7 +57,9 @@ public final class Nemesis {
         self.history = history
         plan = SeededRandom(seed: options.seed)
         let operations = options.hasOperator ? try Operation.possible(in: options) : nil
-        let scene = try Scene(nodes: options.nodes, archives: options.archives, operations: operations)
+        let scene = try Scene(
+            nodes: options.nodes, archives: options.archives, keepsSessions: options.keepsSessions,
+            operations: operations)
         (self.scene, self.operations) = (scene, operations ?? [])
         admin = scene.files.map { Operator(scene, $0, history) }
         faults = Fault.all.filter { fault in

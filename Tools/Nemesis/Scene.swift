@@ -30,8 +30,11 @@ final class Scene {
     private var forgetful: String?
 
     /// - Parameter operations: those that the cluster must be made for; nil in a run without an operator.
-    init(nodes: Int, archives: Bool = false, operations: [Operation]? = nil) throws {
-        let settings = ["lease_duration": "2s"]
+    init(nodes: Int, archives: Bool = false, keepsSessions: Bool = false, operations: [Operation]? = nil)
+        throws
+    {
+        var settings = ["lease_duration": "2s"]
+        if keepsSessions { settings["proxy_sessions"] = "keep" }
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
         // Misconfigurations are made in the database postgres.

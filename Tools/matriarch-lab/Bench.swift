@@ -21,7 +21,7 @@ struct Bench {
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
-        case warmth, copies, tls, backups, archive, moving, tuning, upgrade
+        case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -97,6 +97,7 @@ struct Bench {
             case .checks: try CheckBench().measure()
             case .moves: try MoveBench().measure(runs: runs)
             case .moving: try MovingBench().measure(runs: runs)
+            case .sessions: try SessionBench(runs: runs).measure()
             case .tuning: try TuningBench(runs: runs).measure()
             case .upgrade: try UpgradeBench(runs: runs).measure()
             case .faults: try runFaults()

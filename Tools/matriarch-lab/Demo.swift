@@ -32,6 +32,7 @@ final class Demo {
         try bringBack(lost, cluster)
         try switchByCommand(cluster, writer, notTo: lost)
         try switchBySignal(cluster, writer)
+        try keepSession(cluster)
         writer.stop()
         try balance(cluster, writer, lost, killed)
         try dropAndRestore(cluster)
@@ -103,6 +104,34 @@ final class Demo {
         try cluster.until(cluster.isSettled, within: Demo.timeout)
         try show(cluster, "status")
         try showNews(cluster)
+    }
+
+    private func keepSession(_ cluster: Cluster) throws {
+        chapter("One psql session lives through a switchover")
+        try show(cluster, "config", "set", "proxy_sessions=keep")
+        let node = try cluster.primary()
+        try cluster.until("the proxy keeps new sessions", within: Demo.timeout) {
+            let session = try Session(node.entrance, within: Demo.timeout)
+            let plan = try node.command("switchover", "--dry-run").output
+            return withExtendedLifetime(session) { plan.contains(#/move to the new primary: [1-9]/#) }
+        }
+        let switchover = "\(cluster.programs["matriarch"]) switchover --config \(node.configurationPath)"
+        let lines = [
+            "set app.tenant = 'acme'",
+            "prepare whereabouts as select inet_server_addr() as server, current_setting('app.tenant')",
+            "execute whereabouts", "\\! \(switchover) | tail -n 1", "execute whereabouts",
+        ]
+        let psql = [
+            cluster.machine.postgresBin + "/psql", "-Xaq", "-v", "ON_ERROR_STOP=1", "-h", node.address,
+        ]
+        let said = try Tool.run(
+            cluster.machine.asPostgres + ["env", "PGPASSWORD=\(node.entrance.password)"] + psql + [
+                "-U", "postgres",
+            ]
+                + lines.flatMap { ["-c", $0] }, within: Demo.timeout)
+        for line in said.split(whereSeparator: \.isNewline) { tell("    \(line)") }
+        tell("The session has another server, and still its setting and its prepared statement.")
+        try cluster.until(cluster.isSettled, within: Demo.timeout)
     }
 
     private func balance(_ cluster: Cluster, _ writer: Writer, _ node: ClusterNode, _ killed: Moment) throws {

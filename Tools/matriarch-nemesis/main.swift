@@ -4,7 +4,7 @@ import Nemesis
 
 let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
-                             [--history FILE] [--archive] [--operator]
+                             [--history FILE] [--archive] [--operator] [--keep-sessions]
            matriarch-nemesis soak [--minutes N]
 
     Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
@@ -21,6 +21,8 @@ let usage = """
       --archive  archives WAL with pgBackRest, and in the end restores and looks for every write there too
       --operator changes settings, secrets, versions and members between the strikes, and tells whether
                  `status --check` and `explain` were true
+      --keep-sessions
+                 sets proxy_sessions = keep
 
     soak runs pgbench with a failover each minute, and tells whether programs or their files grow.
 
@@ -43,6 +45,10 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         if isSoak, name != "--minutes" { fail("soak takes no \(name); see --help", 64) }
         if name == "--archive" {
             options.archives = true
+            continue
+        }
+        if name == "--keep-sessions" {
+            options.keepsSessions = true
             continue
         }
         if name == "--operator" {

@@ -215,6 +215,7 @@ clusters = Stage(
         "slow",
         "regions",
         "clients",
+        "sessions",
         "versions",
         "failoverSlots",
         "eachMisconfiguration",
@@ -281,7 +282,7 @@ TEST = [
     Stage(
         "plain",
         tests=tagged("plain"),
-        note="a major upgrade, and a move from Patroni; 1 minute",
+        note="a major upgrade, a move from Patroni, and sessions that move; 1 minute",
         after=(*ALL_BUILT, "fetch 18", "rivals"),
         share=3,
     ),
@@ -356,6 +357,14 @@ LONG = {
             tests=tagged("clients"),
             after=(*ALL_BUILT, "vip-manager", "drivers"),
         )
+    ],
+    "sessions": [
+        Stage("sessions", tests=tagged("sessions"), after=(*ALL_BUILT, "drivers")),
+        nemesis("keeping nemesis", minutes=3, seed=SEED + 3, flags="--keep-sessions"),
+        *(
+            on_major(major, Stage("state", tests=("SessionState",), after=ALL_BUILT))
+            for major in (14, 18)
+        ),
     ],
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),

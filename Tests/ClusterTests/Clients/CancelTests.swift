@@ -87,15 +87,36 @@ extension RealPostgres {
             }
         }
 
+        @Test("Where the proxies end TLS, a cancelled commit is not acknowledged either", .tags(.sessions))
+        func keptSessions() throws {
+            try Self.withCluster(settings: ["proxy_sessions": "keep"]) { cluster, primary in
+                let endpoints = cluster.entrances
+                let ways = Self.clients.enumerated().map { ($1, endpoints[$0 % 3], endpoints[$0 / 2 % 3]) }
+                for (client, endpoint, other) in ways {
+                    let told = try client.cancel(
+                        "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoint, through: other)
+                    #expect(told == "error 57014", "\(client)")
+                }
+                let walsenders = try primary.stopWalsenders()
+                for (client, endpoint, other) in ways {
+                    let told = try client.cancel(
+                        "insert into t values (1)", waitingFor: "SyncRep", at: endpoint, through: other)
+                    #expect(told == "closed", "\(client)")
+                }
+                for process in walsenders { Processes.signal(SIGCONT, process) }
+            }
+        }
+
         /// Three nodes with TLS, whose commits wait for a standby as long as it takes.
         ///
         /// - Parameter previous: the programs of the first node, if they are not the present ones.
         fileprivate static func withCluster(
-            previous: String? = nil, _ body: (Cluster, _ primary: ClusterNode) throws -> Void
+            previous: String? = nil, settings: [String: String] = ["replication_certificates": "offer"],
+            _ body: (Cluster, _ primary: ClusterNode) throws -> Void
         ) throws {
             let cluster = try Arena.makeCluster(
                 lease: Arena.longLease,
-                settings: ["synchronous_mode": "quorum_strict", "replication_certificates": "offer"])
+                settings: settings.merging(["synchronous_mode": "quorum_strict"]) { $1 })
             do {
                 if let previous { try cluster.nodes[0].install(Programs(directory: previous)) }
                 try cluster.start()

@@ -1,4 +1,5 @@
 import Lab
+import Platform
 import TestSupport
 import Testing
 
@@ -62,7 +63,11 @@ private struct RunningDriver {
     private let directory: TemporaryDirectory
     private var label: String { "\(application.name).\(driver.name)" }
 
-    init(_ driver: Driver, _ application: Application, on node: ClusterNode, in directory: TemporaryDirectory)
+    /// - Parameter readPort: for the driver that edits its URL.
+    init(
+        _ driver: Driver, _ application: Application, on node: ClusterNode, in directory: TemporaryDirectory,
+        readPort: Int = 5433
+    )
         throws
     {
         (self.driver, self.application, self.directory) = (driver, application, directory)
@@ -70,7 +75,8 @@ private struct RunningDriver {
             "cd \(directory.path) && setsid --fork timeout 900 \(driver.command) \(driver.name) "
             + ">\(label).out 2>\(label).err"
         let environment =
-            ["env", "HOME=\(directory.path)", "DATABASE_URL=\(application.url)"] + driver.environment
+            ["env", "HOME=\(directory.path)", "DATABASE_URL=\(application.url)", "READ_PORT=\(readPort)"]
+            + driver.environment
         let started = try node.run(environment + ["sh", "-c", script])
         try #require(started.status == 0, "\(label): \(started.error)")
     }
@@ -81,9 +87,8 @@ private struct RunningDriver {
             .dropLast().map(String.init)
     }
 
-    func report() throws -> String {
-        "\(label): \(try directory.read("\(label).err").suffix(400))"
-    }
+    func errors() throws -> String { try directory.read("\(label).err") }
+    func report() throws -> String { "\(label): \(try errors().suffix(400))" }
 }
 
 extension RealPostgres {
@@ -126,6 +131,44 @@ extension RealPostgres {
                 running += try start(Driver.all.filter(\.skipsLostHost), far)
                 try untilAllWrite(running, "after the failover", cluster)
                 for writer in running { try expectNothingLost(by: writer, on: home) }
+            }
+        }
+
+        @Test(
+            "With kept sessions no driver has an error in twenty switchovers and a rolling restart",
+            .tags(.sessions))
+        func keptSessions() throws {
+            let directory = try TemporaryDirectory("drivers", owner: "postgres")
+            try Tool.run(["cp", "-r", SourceTree.root + "/Tests/Drivers/.", built + "/.", directory.path])
+            try SessionStage.run { stage in
+                let (cluster, home) = (stage.cluster, stage.cluster.nodes[0])
+                let running = try ["libpq", "single", "jdbc"].flatMap { format in
+                    let application = try Application("kept", format: format, attachedOn: home)
+                    // Sessions on 5433 pass no proxy.
+                    return try Driver.all.filter { $0.format == format }
+                        .map { try RunningDriver($0, application, on: home, in: directory, readPort: 5432) }
+                }
+                try PgBench.prepare(home.entrance, scale: 1)
+                let isOver = Published(false)
+                defer { isOver.value = true }
+                let load = try Beside {
+                    while !isOver.value {
+                        _ = try PgBench.run(
+                            home.entrance, ["-M", "prepared", "-R", "50"], clients: 4, for: .seconds(10))
+                    }
+                }
+                for round in 1...20 {
+                    try untilAllWrite(running, "before switchover \(round)", cluster)
+                    try stage.switchOver()
+                }
+                try home.order("restart", "--rolling", within: Arena.timeout * 2)
+                try untilAllWrite(running, "after the restart", cluster)
+                isOver.value = true
+                try load.value()
+                for writer in running {
+                    #expect(try writer.errors().isEmpty, "\(writer.driver.name)")
+                    try expectNothingLost(by: writer, on: home)
+                }
             }
         }
 

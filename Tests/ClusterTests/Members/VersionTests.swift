@@ -32,6 +32,28 @@ extension RealPostgres {
         }
 
         @Test(
+            "A proxy member joins a cluster of the last release, and gets no vote",
+            .enabled(if: previous != nil, hint))
+        func proxyMember() throws {
+            let old = Programs(directory: try #require(Self.previous))
+            let cluster = try Cluster(
+                Cluster.Options(nodes: 2, spares: 1, settings: Self.settings), programs: old)
+            let proxy = cluster.spares[0]
+            try proxy.install(Programs(directory: BuiltPrograms.directory))
+            try proxy.configure(["node_kind": "proxy"])
+            try Arena.trial(on: cluster, once: cluster.isWhole) { cluster, _ in
+                try proxy.start()
+                let serves = Condition("the proxy serves") { $0.member(proxy.name)?.serving == true }
+                try cluster.until(serves, within: Arena.timeout)
+                try proxy.order("switchover")
+                #expect(try proxy.value("select pg_is_in_recovery()", at: proxy.entrance) == "f")
+                #expect(try cluster.until(cluster.isWhole).member(proxy.name)?.voter == false)
+                let refusal = try proxy.command("config", "set", "proxy_sessions=keep")
+                #expect(refusal.status == 1 && refusal.error.contains("keeps no sessions"), "\(refusal)")
+            }
+        }
+
+        @Test(
             "Founders of 0.2 and of this version begin a cluster as 0.2 does, and it refuses what is new",
             .enabled(if: oldest != nil, hint))
         func founders() throws {

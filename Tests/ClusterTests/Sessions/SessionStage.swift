@@ -1,0 +1,107 @@
+import Lab
+import Platform
+import Synchronization
+import TestSupport
+import Testing
+
+/// A cluster that keeps sessions, with a role `app` that owns the table `notes`.
+struct SessionStage {
+    let cluster: Cluster
+    private let root: String
+
+    /// Runs a test while the arena's writers write, and holds them to having lost nothing.
+    static func run(
+        spares: Int = 0, settings: [String: String] = [:], _ body: (SessionStage) throws -> Void
+    ) throws {
+        let all = settings.merging(["proxy_sessions": "keep"]) { given, _ in given }
+        let cluster = try Arena.makeCluster(spares: spares, lease: .seconds(4), settings: all)
+        try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in
+            try body(try SessionStage(cluster))
+            try trial.expectNothingLost()
+        }
+    }
+
+    private init(_ cluster: Cluster) throws {
+        (self.cluster, root) = (cluster, cluster.directory + "/root.pem")
+        try cluster.machine.write(try cluster.primary().order("certificate", "authority").output, to: root)
+        try administer(
+            "create role app login password 'secret'", "create role reader", "grant reader to app",
+            "create table notes (id serial, text text)", "alter table notes owner to app",
+            "grant all on schema public to app")
+    }
+
+    /// Runs statements as the superuser, in a session that ends at once.
+    @discardableResult
+    func administer(_ statements: String...) throws -> String? {
+        try cluster.primary().value(of: statements)
+    }
+
+    /// By default with TLS, a verified name and channel binding.
+    func endpoint(_ node: ClusterNode, user: String = "app", _ parameters: [String: String] = [:]) -> Endpoint
+    {
+        var endpoint = node.entrance
+        if user != endpoint.user { (endpoint.user, endpoint.password) = (user, "secret") }
+        endpoint.rootCertificate = root
+        let strict = ["host": "localhost", "sslmode": "verify-full", "channel_binding": "require"]
+        endpoint.parameters = strict.merging(parameters) { $1 }
+        return endpoint
+    }
+
+    static let plain = ["sslmode": "disable", "channel_binding": "disable"]
+
+    func open(_ node: ClusterNode, user: String = "app", _ parameters: [String: String] = [:]) throws
+        -> Session
+    {
+        try Session(endpoint(node, user: user, parameters), within: Arena.timeout)
+    }
+
+    func switchOver() throws {
+        let old = try cluster.primary()
+        try old.order("switchover")
+        try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
+    }
+
+    /// Begins a switchover, and returns once clients are held.
+    func beginDrain() throws {
+        let old = try cluster.primary()
+        try old.order("switchover", "--no-wait")
+        try cluster.until(
+            Condition("the drain has begun") { !$0.writable }, seenBy: [old], within: Arena.timeout)
+    }
+
+    /// The sum of a metric over all nodes.
+    func metric(_ name: String, label: String = "") throws -> Int {
+        try cluster.nodes.flatMap { try $0.get("/metrics").body.split(separator: "\n") }
+            .filter { $0.hasPrefix(name + "{") && $0.contains(label + "} ") }.compactMap {
+                $0.split(separator: " ").last.flatMap { Int($0) }
+            }
+            .reduce(0, +)
+    }
+}
+
+extension Session {
+    /// The value of a statement, or the text of the error with which the session has ended.
+    func outcome(of statement: String) throws -> String {
+        do { return try value(statement, within: Arena.timeout) ?? "null" } catch {
+            guard case .broken(let why) = error else { throw error }
+            return "ended: " + why
+        }
+    }
+}
+
+/// Work on a thread of its own, whose sessions no other thread uses meanwhile.
+final class Beside<Value>: @unchecked Sendable {
+    private let work: () throws -> Value
+    private var result: Result<Value, any Error>?
+    private var thread: Thread?
+
+    init(_ work: @escaping () throws -> Value) throws {
+        self.work = work
+        thread = try Thread.start(name: "beside") { [self] in result = Result { try self.work() } }
+    }
+
+    func value() throws -> Value {
+        thread.take()?.join()
+        return try #require(result).get()
+    }
+}
