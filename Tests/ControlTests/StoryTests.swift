@@ -36,6 +36,7 @@ import Testing
                     ("detected", 5000), ("elected", 100), ("frozen", 100), ("promoted", 300), ("open", 100),
                 ]),
             event(66, "pg3", 2, "follow", level: .info),
+            event(67, "pg3", 2, "sessions-moved"),
             event(300, "pg2", 2, "paused", "paused", level: .warning),
         ]
     }
@@ -48,7 +49,7 @@ import Testing
         let rest = folded.compactMap { entry -> String? in
             if case .event(let event) = entry { event.kind } else { nil }
         }
-        #expect(rest == ["wal-space-low", "failed", "paused"])
+        #expect(rest == ["wal-space-low", "failed", "sessions-moved", "paused"])
         let story = try #require(stories.last)
         #expect(stories.count == 2 && story.former == "pg1" && story.milliseconds == 5600)
         #expect(story.text == "pg2 took over from pg1: pg1 stopped responding")

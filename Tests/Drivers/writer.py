@@ -32,6 +32,27 @@ def with_psycopg3():
     return with_dbapi(psycopg.connect(URL))
 
 
+def with_psycopg2_pool():
+    import psycopg2.pool
+
+    pool = psycopg2.pool.SimpleConnectionPool(2, 2, URL)
+    while True:
+        number = yield
+        with pool.getconn() as connection:
+            connection.cursor().execute(INSERT, (NAME, number))
+        pool.putconn(connection)
+
+
+def with_psycopg3_pool():
+    import psycopg_pool
+
+    with psycopg_pool.ConnectionPool(URL, min_size=2) as pool:
+        while True:
+            number = yield
+            with pool.connection() as connection:
+                connection.execute(INSERT, (NAME, number))
+
+
 def with_sqlalchemy():
     import sqlalchemy
 

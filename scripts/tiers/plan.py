@@ -359,7 +359,11 @@ LONG = {
         )
     ],
     "sessions": [
-        Stage("sessions", tests=tagged("sessions"), after=(*ALL_BUILT, "drivers")),
+        Stage(
+            "sessions",
+            tests=tagged("sessions"),
+            after=(*ALL_BUILT, "drivers", "fetch 18"),
+        ),
         nemesis("keeping nemesis", minutes=3, seed=SEED + 3, flags="--keep-sessions"),
         *(
             on_major(major, Stage("state", tests=("SessionState",), after=ALL_BUILT))

@@ -74,9 +74,9 @@ public enum HistoryEntry: Hashable, Sendable {
 }
 
 extension LoggedEvent {
-    /// What an operator changed, and what the agent did to data or settings beside the steps of a takeover.
+    /// What an operator changed, and what became of data, settings or sessions beside a takeover.
     private static let weighty: [EventKind] = [
-        .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled,
+        .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled, .sessionsMoved,
     ]
 
     /// Whether the event can be left out when a takeover went well.

@@ -140,6 +140,7 @@ final class Agent {
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
         proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
         helpers.sessionWatch.follow(node.document, accepted: node.linkSecurity)
+        if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }
         publisher.publish(node, at: Agent.now())
         if let document = node.document { credentialFiles.follow(document.credentials) }
         hooks.note(node.roleForOthers, local.configuration, term: node.term)

@@ -15,6 +15,7 @@ final class SessionWatch {
     private var written: (isOn: Bool?, committed: Int?, accepted: Int?)
     private var failure: String?
     private var counted: (moved: UInt64, ended: [SessionObstacle: UInt64])?
+    private var isCounting = false
     var tell: (EventKind, EventRecord.Level, String) -> Void = { _, _, _ in }
 
     init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
@@ -43,11 +44,17 @@ final class SessionWatch {
         }
     }
 
+    /// Whether to sample the proxy now: the first switchover must find a sample to count from.
+    func takeTurnToCount() -> Bool {
+        written.isOn == true && counted == nil && !exchange(&isCounting, with: true)
+    }
+
     /// Takes each sample of the proxy's counters.
     func note(_ state: ProxyState?) {
+        isCounting = false
+        guard let state, state.moving == 0 else { return }
         // An operator's key may have changed on disk.
         if written.isOn == true { written.isOn = nil }
-        guard let state, state.moving == 0 else { return }
         defer { counted = (state.moved, state.ended) }
         guard let counted else { return }
         // The counters begin anew with the proxy.

@@ -31,6 +31,16 @@ private struct Driver {
             command: "java -XX:-UsePerfData -cp /usr/share/java/postgresql.jar Writer.java",
             skipsLostHost: true),
     ]
+
+    /// The usual pools of the drivers that have none of their own.
+    static let pools = [
+        Driver(name: "psycopg2_pool", format: "libpq", command: python),
+        Driver(name: "psycopg3_pool", format: "libpq", command: python),
+        Driver(name: "activerecord", format: "single", command: "ruby pool_writer.rb"),
+        Driver(name: "hikari", format: "jdbc", command: "java -XX:-UsePerfData -cp \(jars) PoolWriter.java"),
+    ]
+    private static let jars = ["postgresql", "HikariCP", "slf4j-api", "slf4j-nop"]
+        .map { "/usr/share/java/\($0).jar" }.joined(separator: ":")
 }
 
 /// A user and a database from `matriarch attach`, with the table that the drivers write to.
@@ -145,7 +155,7 @@ extension RealPostgres {
                 let running = try ["libpq", "single", "jdbc"].flatMap { format in
                     let application = try Application("kept", format: format, attachedOn: home)
                     // Sessions on 5433 pass no proxy.
-                    return try Driver.all.filter { $0.format == format }
+                    return try (Driver.all + Driver.pools).filter { $0.format == format }
                         .map { try RunningDriver($0, application, on: home, in: directory, readPort: 5432) }
                 }
                 try PgBench.prepare(home.entrance, scale: 1)
@@ -169,6 +179,8 @@ extension RealPostgres {
                     #expect(try writer.errors().isEmpty, "\(writer.driver.name)")
                     try expectNothingLost(by: writer, on: home)
                 }
+                // A pool may replace an ended session without an error.
+                #expect(try stage.metric("matriarch_proxy_unmoved_total") == 0)
             }
         }
 

@@ -21,6 +21,8 @@ extension RealPostgres {
                 #expect(
                     try proxy.command("member", "promote-voter", proxy.name).error.contains("never votes"))
                 #expect(try proxy.command("switchover", "--to", proxy.name).error.contains("is a proxy"))
+                let forced = try proxy.command("quorum", "force", "--dry-run")
+                #expect(forced.error.contains("run the command on another member"), "\(forced)")
 
                 let session = try stage.open(proxy)
                 try session.run("set app.tenant = 'kept'")
@@ -32,6 +34,9 @@ extension RealPostgres {
                     try primary.start()
                     try cluster.until(cluster.isWhole, within: Arena.timeout)
                     try cluster.until(.counted(2), within: Arena.timeout)
+                }
+                try cluster.until("the proxy has counted its session") {
+                    try proxy.order("events").output.contains("through \(proxy.name), 1 moved")
                 }
                 // A witness would get the vote that is free now.
                 let demoted = cluster.others(than: try cluster.primary())[0]
@@ -53,6 +58,9 @@ extension RealPostgres {
             for _ in 1...2 { try home.order("secret", "rotate") }
             try home.order("password", "rotate", "replication")
             try home.order("restart", "--rolling", within: Arena.timeout * 2)
+            try cluster.until(.counted(2), within: Arena.timeout)
+            try home.upgrade()
+            try home.order("upgrade", "finish")
             try cluster.until(.counted(2), within: Arena.timeout)
             try home.order("release", "--dry-run")
             try home.order("member", "remove", proxy.name, "--yes")

@@ -16,7 +16,7 @@ extension RealPostgres {
                 let nodes = stage.cluster.nodes
                 let (writing, asking) = (try stage.open(nodes[0]), try stage.open(nodes[1]))
                 try writing.run("begin; insert into notes (text) values ('waited')")
-                try stage.beginDrain()
+                try stage.cluster.beginDrain()
                 for _ in 1...3 { #expect(try asking.outcome(of: "select pg_sleep(0.06)") == "") }
                 try writing.run("commit")
                 try stage.cluster.until(stage.cluster.bearsALoss, within: Arena.timeout)
@@ -160,6 +160,37 @@ extension RealPostgres {
             }
         }
 
+        @Test("A session ends if the switchover becomes a failover that loses its commit")
+        func lostCommit() throws {
+            let settings = ["proxy_sessions": "keep", "synchronous_mode": "off", "drain_timeout": "60s"]
+            let cluster = try Arena.makeCluster(lease: .seconds(4), settings: settings)
+            try Arena.trial(on: cluster, once: cluster.isSettled) { cluster, trial in
+                let primary = try cluster.primary()
+                let others = cluster.others(than: primary)
+                trial.writer.stop()
+                let open = { (node: ClusterNode) in try Session(node.entrance, within: Arena.timeout) }
+                let (idle, writing, blocker) = (try open(others[0]), try open(others[0]), try open(primary))
+                try idle.run("set app.tenant = 'kept'")
+                try blocker.run("begin")
+                try cluster.beginDrain()
+                func untilRead(_ process: String) throws {
+                    try cluster.until("the proxy has read the session") {
+                        try primary.value(
+                            "select query !~ 'pg_backend_pid' and now() - state_change > '0.3 s' "
+                                + "from pg_stat_activity where pid = \(process)"
+                        ) == "t"
+                    }
+                }
+                try untilRead(try idle.outcome(of: "select pg_backend_pid()"))
+                _ = try primary.stopWalsenders()
+                try untilRead(try writing.outcome(of: "create table lost (); select pg_backend_pid()"))
+                try primary.losePower()
+                try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
+                #expect(try idle.outcome(of: "show app.tenant") == "kept")
+                #expect(try writing.outcome(of: "select").contains("not known to have all its commits"))
+            }
+        }
+
         @Test("When a process is lost in a switchover, each session goes on whole or ends")
         func losses() throws {
             try SessionStage.run { stage in
@@ -180,7 +211,7 @@ extension RealPostgres {
                     // An open transaction keeps the switchover in its drain.
                     let blocker = try Session(primary.entrance, within: Arena.timeout)
                     if isHeld { try blocker.run("begin") }
-                    try stage.beginDrain()
+                    try stage.cluster.beginDrain()
                     pause(.milliseconds(Int.random(in: 0...300)))
                     let victim = fault.isOfPrimary ? primary : cluster.others(than: primary)[0]
                     // The primary's Postgres may have stopped by now.

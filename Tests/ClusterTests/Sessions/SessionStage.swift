@@ -61,14 +61,6 @@ struct SessionStage {
         try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
     }
 
-    /// Begins a switchover, and returns once clients are held.
-    func beginDrain() throws {
-        let old = try cluster.primary()
-        try old.order("switchover", "--no-wait")
-        try cluster.until(
-            Condition("the drain has begun") { !$0.writable }, seenBy: [old], within: Arena.timeout)
-    }
-
     /// The sum of a metric over all nodes.
     func metric(_ name: String, label: String = "") throws -> Int {
         try cluster.nodes.flatMap { try $0.get("/metrics").body.split(separator: "\n") }
@@ -76,6 +68,15 @@ struct SessionStage {
                 $0.split(separator: " ").last.flatMap { Int($0) }
             }
             .reduce(0, +)
+    }
+}
+
+extension Cluster {
+    /// Begins a switchover, and returns once clients are held.
+    func beginDrain() throws {
+        let old = try primary()
+        try old.order("switchover", "--no-wait")
+        try until(Condition("the drain has begun") { !$0.writable }, seenBy: [old], within: Arena.timeout)
     }
 }
 
