@@ -70,8 +70,10 @@ extension RealPostgres {
                     let name = "select client_dn from pg_stat_ssl where pid = pg_backend_pid()"
                     #expect(try session.outcome(of: name) == "/CN=app")
                 }
-                let plan = try home.order("switchover", "--dry-run").output
-                #expect(plan.contains("3: the proxy only passes it through"), "\(plan)")
+                // A readiness check passes through too, for a moment.
+                try cluster.until("a dry run counts the three sessions") {
+                    try home.order("switchover", "--dry-run").output.contains("(3: the proxy only passes it")
+                }
                 try stage.switchOver()
                 for session in certified { #expect(try session.outcome(of: "select").hasPrefix("ended: ")) }
             }
