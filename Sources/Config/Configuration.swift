@@ -28,6 +28,7 @@ public struct Configuration: Hashable, Sendable {
     public var nodeName = ""
     public var nodeAddress = ""
     public var region = "default"
+    public var zone: String?
     public var nodeKind = NodeKind.data
     public var tags: [String] = []
     public var dataDirectory = "/var/lib/matriarch/postgres"

@@ -133,6 +133,13 @@ extension Setting {
             defaultVariables: ["FLY_REGION"],
             help: "Where this node is. Only healthy members of the primary region become primary."),
         Setting(
+            "zone", \.zone, SettingKind<String>.name("zone").orUnset, in: .node, change: .restart,
+            example: "eu-west-1a",
+            help: """
+                The failure domain of this node within its region, such as an availability zone or a rack. \
+                Voters and synchronous standbys are spread over the zones.
+                """),
+        Setting(
             "node_kind", \.nodeKind, .choice, in: .node, change: .restart,
             help: """
                 A 'data' node runs Postgres, as primary or standby. A 'witness' only votes: with two data \

@@ -7,7 +7,7 @@ extension Page {
         return """
             <section id="why"><div><h2>Which members could take over now</h2>\(told.blockages.map(blockage))
             <dl>\(told.members.map { candidate($0, told) })</dl></div>
-            <div><h2>If a machine is lost now</h2><dl>\(told.losses.map(loss))</dl></div></section>
+            <div><h2>If a machine is lost now</h2><dl>\(told.losses.map(loss))</dl>\(zones(told))</div></section>
             """
     }
 
@@ -22,6 +22,12 @@ extension Page {
         let reasons = leads ? told.reasons : member.reasons
         let why = reasons.isEmpty ? "" : ": " + reasons.joined(separator: "; ")
         return "<div><dt>\(member.name)</dt><dd>\(verdict)\(why)</dd></div>"
+    }
+
+    private func zones(_ told: Explanation) -> HTML {
+        guard let zones = told.zoneLosses, !zones.isEmpty else { return .none }
+        let rows: [HTML] = zones.map { "<div><dt>\($0.zone)</dt><dd>\($0.text)</dd></div>" }
+        return "<h2>If a zone is lost now</h2><dl>\(rows)</dl>"
     }
 
     private func loss(_ loss: Explanation.Loss) -> HTML {

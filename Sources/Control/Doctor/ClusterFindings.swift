@@ -138,6 +138,18 @@ extension StatusReport.Line {
     }
 }
 
+extension Explanation {
+    /// What the loss of each zone would do.
+    public var zoneFindings: [Finding] {
+        (zoneLosses ?? []).map { loss in
+            let text = "if zone \(loss.zone) is lost, \(loss.text)"
+            guard loss.outcome == .writesStop else { return Finding(.ok, "zones", text) }
+            let remedy = "have voters in three zones, and members that may lead in two"
+            return Finding(.warning, "zones", text, remedy: remedy)
+        }
+    }
+}
+
 extension Finding {
     public static func notReady(_ reason: String, remedy: String?, node: String) -> Finding {
         Finding(.alarm, "readiness", "not ready: \(reason)", remedy: remedy, node: node)

@@ -28,6 +28,7 @@ final class DocumentView: Sendable {
     let security: Security?
     /// A member is tagged `replicatefrom`, or still streams as such a tag said.
     let hasCascades: Bool
+    let hasZones: Bool
     let isReleased: Bool
     let diskLimit: Int?
     let upgrade: MajorUpgrade?
@@ -58,6 +59,7 @@ final class DocumentView: Sendable {
         security = document?.security
         hasCascades =
             document.map { !$0.cascades.isEmpty || $0.members.contains { $0.replicatesFrom != nil } } ?? false
+        hasZones = document?.hasZones ?? false
         isReleased = document?.isReleased ?? false
         diskLimit = document?.diskReadOnlyAt
         upgrade = document?.upgrade

@@ -17,7 +17,8 @@ extension Rule {
     ) { document, member in
         document = document.redescribing(member)
         let tags = member.tags.isEmpty ? "" : ", tags \(member.tags.joined(separator: ", "))"
-        return "\(member.id) is now at \(member.address) in \(member.region)\(tags)"
+        let zone = member.zone.map { ", zone \($0)" } ?? ""
+        return "\(member.id) is now at \(member.address) in \(member.region)\(zone)\(tags)"
     }
 }
 

@@ -141,6 +141,11 @@ extension Node {
         let next = document.changing(member) { $0.ballot = .preferred }
         guard let grown = voters(grownIn: next), grown.contains(member) else {
             let others = document.voters.current.filter { $0 != me }.map(\.name)
+            if view.hasZones, document.isSpread(document.voters.current) {
+                return .refused(
+                    "with more voters in the zone of \(member), its loss would stop writes: first demote a "
+                        + "voter of that zone (`matriarch member demote-voter NODE`)")
+            }
             return .refused(
                 "\(document.voters.current.count + 1) voters tolerate no more failures than "
                     + "\(document.voters.current.count): first demote "

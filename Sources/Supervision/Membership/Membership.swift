@@ -48,7 +48,7 @@ extension ClusterDocument {
                 member.address, member.postgresPort, member.peerPort
             )
             (known.region, known.tags) = (member.region, member.tags)
-            known.keyFingerprint = member.keyFingerprint
+            (known.keyFingerprint, known.zone) = (member.keyFingerprint, member.zone)
         }
     }
 

@@ -24,7 +24,9 @@ extension Rule {
     }
 
     static let growVoters = primaryChange(
-        "grow-voters", why: "The voters are the largest odd set of valid members of the primary region.",
+        "grow-voters",
+        why:
+            "The voters are the largest odd set of valid members of the primary region that the zones allow.",
         { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {
@@ -71,8 +73,8 @@ extension Node {
         }?.id
     }
 
-    /// A larger odd set of voters, when there are members to fill it. Every voter keeps its vote: failures do
-    /// not change the voters.
+    /// A larger odd set of voters, or one that bears the loss of a zone, when there are members for it.
+    /// Failures do not change the voters.
     var grownVoters: [MemberID]? {
         guard isClusterSettled, !isPaused, let document else { return nil }
         return voters(grownIn: document)
@@ -81,9 +83,14 @@ extension Node {
     func voters(grownIn document: ClusterDocument) -> [MemberID]? {
         let current = document.voters.current
         // An odd set grows by two, an even one by one. Mostly there are too few learners for that.
-        guard document.members.count - current.count > current.count % 2,
+        let mayGrow = document.members.count - current.count > current.count % 2
+        let isSpread = view.hasZones && document.isSpread(current)
+        guard mayGrow || view.hasZones && !isSpread,
             current.allSatisfy({ document.reasonNotToVote($0) == nil })
         else { return nil }
+        if let spread = spreadVoters(in: document, leader: me) {
+            return spread.count > current.count || !isSpread ? spread : nil
+        }
         var able = ableToVote(document)
         // One more voter for an even set does not raise the majority, so it helps whatever data it has.
         if able.isEmpty, current.count % 2 == 0 {
@@ -108,6 +115,7 @@ extension Node {
         let current = document.voters.current
         let staying = current.filter { document.reasonNotToVote($0) == nil }
         guard staying.count < current.count else { return nil }
+        if let spread = spreadVoters(in: document, leader: leader) { return spread }
         let others = staying.filter { $0 != leader }
         // Reachable members come first, so that the remaining voters have a majority.
         let pool =

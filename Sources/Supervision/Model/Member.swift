@@ -38,6 +38,8 @@ public struct Member: Hashable, Codable, Sendable {
     /// The fingerprint of the key in the member's certificate; nil without one. A leader of an older version
     /// drops the field, and the member reports it again to the next leader.
     public var keyFingerprint: String?
+    /// The failure domain within the region. An older leader drops this field too.
+    public var zone: String?
 
     public init(
         id: MemberID, instance: Instance, incarnation: Int = 1, address: String, postgresPort: Int = 5433,
@@ -81,10 +83,11 @@ public struct Member: Hashable, Codable, Sendable {
         tags.lazy.filter { $0.hasPrefix("priority=") }.compactMap { Int($0.dropFirst(9)) }.first ?? 1
     }
 
-    /// Whether `other`, a record of the same instance, has the same address, ports, region, tags and key.
+    /// Whether `other`, a record of the same instance, has the same address, ports, place, tags and key.
     public func isDescribed(by other: Member) -> Bool {
         address == other.address && postgresPort == other.postgresPort && peerPort == other.peerPort
             && region == other.region && tags == other.tags && keyFingerprint == other.keyFingerprint
+            && zone == other.zone
     }
 
     /// The `application_name` of a *valid* standby's walreceiver. Nothing else ever uses this name.

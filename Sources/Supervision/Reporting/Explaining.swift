@@ -12,7 +12,7 @@ extension Node {
         told.blockages = status.blockages ?? []
         guard let document else { return told }
         told.members = document.members.map { candidate($0, document) }
-        if openPrimary != nil { told.losses = losses(document) }
+        if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
         return told
     }
 
@@ -169,7 +169,7 @@ extension Node {
         let primaryFirst = document.members.map(\.id).filter { $0 == openPrimary }
         let others = document.members.map(\.id).filter { $0 != openPrimary && isReachable($0) }
         for member in primaryFirst + others {
-            let loss = loss(of: member, document)
+            let loss = loss(of: [member], document)
             if let alike = losses.firstIndex(where: { $0.text == loss.text && member != openPrimary }) {
                 losses[alike].lost.append(member.name)
             } else {
@@ -179,16 +179,26 @@ extension Node {
         return losses
     }
 
-    private func loss(of member: MemberID, _ document: ClusterDocument) -> Explanation.Loss {
-        let outlook = outlook(without: [member])
+    /// The zones of the primary region. A member without a zone belongs to none of them.
+    private func zoneLosses(_ document: ClusterDocument) -> [Explanation.ZoneLoss] {
+        let near = document.members.filter { $0.region == document.primaryRegion }
+        return Set(near.compactMap(\.zone)).sorted().map { zone in
+            let loss = loss(of: near.filter { $0.zone == zone }.map(\.id), document)
+            return Explanation.ZoneLoss(zone: zone, lost: loss.lost, outcome: loss.outcome, text: loss.text)
+        }
+    }
+
+    private func loss(of members: [MemberID], _ document: ClusterDocument) -> Explanation.Loss {
+        let outlook = outlook(without: members)
         // Only reachable voters matter: no majority needs a non-voter, and a lost member cannot be lost
         // again.
-        let next = document.voters.all.filter { $0 != member && isReachable($0) }
-        let fatal = next.filter { !self.outlook(without: [member, $0]).isBorne }
+        let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
+        let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }
         let which = fatal == next ? "one more loss" : "the loss of \(Node.either(fatal))"
         let then = fatal.isEmpty ? "the cluster survives one more loss" : "\(which) stops writes"
         var loss = Explanation.Loss(
-            lost: [member.name], outcome: .writesGoOn, successors: [], bearsAnother: fatal.isEmpty, text: "")
+            lost: members.map(\.name), outcome: .writesGoOn, successors: [], bearsAnother: fatal.isEmpty,
+            text: "")
         switch outlook {
         case .goesOn(let pause):
             let wait = pause == .zero ? "" : " after \(pause.milliseconds / 1000) s"

@@ -52,6 +52,14 @@ public struct Explanation: Hashable, Codable, Sendable {
         }
     }
 
+    /// What would happen to the cluster if all members of a zone were lost now.
+    public struct ZoneLoss: Hashable, Codable, Sendable {
+        public var zone: String
+        public var lost: [String]
+        public var outcome: Loss.Outcome
+        public var text: String
+    }
+
     public var cluster: String
     /// The node that answers.
     public var node: String
@@ -65,11 +73,14 @@ public struct Explanation: Hashable, Codable, Sendable {
     public var blockages: [Blockage]
     public var members: [Candidate]
     public var losses: [Loss]
+    /// Nil from an agent before release 0.4.
+    public var zoneLosses: [ZoneLoss]?
 
     enum CodingKeys: String, CodingKey {
         case cluster, node, term, primary, writable, summary, reasons, members
         case blockages = "blocked_by"
         case losses = "next_losses"
+        case zoneLosses = "zone_losses"
     }
 
     /// The part of the explanation that concerns one member.
@@ -77,6 +88,7 @@ public struct Explanation: Hashable, Codable, Sendable {
         var part = self
         part.members = members.filter { $0.name == member }
         part.losses = losses.filter { $0.lost.contains(member) }
+        part.zoneLosses = zoneLosses?.filter { $0.lost.contains(member) }
         for index in part.losses.indices { part.losses[index].lost = [member] }
         return part
     }
@@ -96,6 +108,7 @@ extension Explanation {
         try keys.encode(blockages, forKey: .blockages)
         try keys.encode(members, forKey: .members)
         try keys.encode(losses, forKey: .losses)
+        try keys.encode(zoneLosses ?? [], forKey: .zoneLosses)
     }
 }
 

@@ -26,7 +26,8 @@ extension Node {
         }
         if let primary = openPrimary, isLeft(primary) {
             let syncMembers = syncMembers(beside: primary, isLeft)
-            if syncMembers < document.leastAcknowledgements { return .stops(Node.strictness) }
+            let spare = document.members.count { document.isSpareInZone($0) && isLeft($0.id) }
+            if syncMembers + spare < document.leastAcknowledgements { return .stops(Node.strictness) }
             let isShort =
                 document.durability.isQuorum && syncMembers < document.durability.target.acknowledgements
             return .goesOn(after: isShort ? settings.syncDrop : .zero)

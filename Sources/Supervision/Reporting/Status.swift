@@ -92,7 +92,7 @@ extension Node {
             address: member.address,
             checks: Node.checks(of: reachable ? heard?.report : nil),
             reachable: reachable, createdSeconds: member.joined)
-        line.tags = member.tags
+        (line.tags, line.zone) = (member.tags, member.zone)
         if member.kind == .data, member.id != document.primary?.member {
             line.upstream = (document.relay(for: member)?.id ?? document.primary?.member)?.name
         }

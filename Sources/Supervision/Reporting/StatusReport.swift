@@ -27,6 +27,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var state: MemberState
         public var role: MemberRole
         public var region: String
+        public var zone: String?
         public var voter: Bool
         public var address: String
         public var postgresPort = 5433
@@ -74,7 +75,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         enum CodingKeys: String, CodingKey {
             case postgresPort = "postgres_port"
             case name, state, role, region, voter, address, checks, timeline, lsn, version, reachable, created
-            case updated, reason, tags, serving, upstream
+            case updated, reason, tags, serving, upstream, zone
             case lagBytes = "lag_bytes"
             case lagSeconds = "lag_seconds"
             case agentVersion = "agent_version"
@@ -214,6 +215,7 @@ extension StatusReport.Line {
         try keys.encode(state, forKey: .state)
         try keys.encode(role, forKey: .role)
         try keys.encode(region, forKey: .region)
+        try keys.encode(zone, forKey: .zone)
         try keys.encode(voter, forKey: .voter)
         try keys.encode(address, forKey: .address)
         try keys.encode(postgresPort, forKey: .postgresPort)

@@ -92,8 +92,12 @@ struct Obstacle: Sendable {
             guard document.durability.isQuorum, !document.durability.counts(member.id),
                 node.freshReport(of: member.id)?.dataState == .valid, !document.bars(member)
             else { return nil }
+            if document.isSpareInZone(member) {
+                return "\(member.id) is not a synchronous standby, so that commits reach another zone"
+            }
             return "\(member.id) is not a synchronous standby yet: acknowledged writes could be lost"
-        }.passing { _, member, _ in !member.tags.contains("nosync") },
+        }.passing { _, member, document in !member.tags.contains("nosync") && !document.isSpareInZone(member)
+        },
         Obstacle(.whileStreaming) { node, member, _ in
             guard let report = node.freshReport(of: member.id), report.dataState == .valid else { return nil }
             return report.streaming ? nil : "\(member.id) is not streaming"

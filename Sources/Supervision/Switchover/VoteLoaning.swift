@@ -63,16 +63,18 @@ extension Node {
 
     /// The voters with `target` in place of one of them; nil when `target` votes already.
     ///
-    /// The vote is taken from an unreachable voter first, then a witness, then a member that never leads,
-    /// then the last by name; from this leader only if it is the sole voter. In a region move all votes move.
+    /// The vote is taken from an unreachable voter first, then one of the target's zone, then a witness, then
+    /// a member that never leads, then the last by name; from this leader only if it is the sole voter. In a
+    /// region move all votes move.
     func voters(lendingTo target: MemberID, in document: ClusterDocument) -> [MemberID]? {
         let current = document.voters.current
         guard !current.contains(target) else { return nil }
         if document.member(target)?.region != document.primaryRegion {
             return electorate(around: target, in: document)
         }
-        func dispensability(_ member: MemberID) -> (Int, Int, MemberID) {
-            (isReachable(member) ? 0 : 1, document.member(member).map(uselessness) ?? 0, member)
+        func dispensability(_ id: MemberID) -> (Int, Int, Int, MemberID) {
+            let (member, zone) = (document.member(id), document.member(target)?.zone)
+            return (isReachable(id) ? 0 : 1, member?.zone == zone ? 1 : 0, member.map(uselessness) ?? 0, id)
         }
         let giver = current.filter { $0 != me }.max { dispensability($0) < dispensability($1) } ?? me
         return (current.filter { $0 != giver } + [target]).sorted()

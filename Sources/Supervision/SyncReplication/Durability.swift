@@ -96,6 +96,15 @@ extension ClusterDocument {
         return min(floor, able / 2)
     }
 
+    /// These members as a set, with as many acknowledgements as the mode requires.
+    func syncSet(of members: [MemberID]) -> Durability.SyncSet {
+        var syncSet = Durability.SyncSet(members)
+        // With too few standbys for the minimum, writes wait whatever the set says.
+        let least = leastAcknowledgements
+        if least < members.count { syncSet.acknowledgements = max(syncSet.acknowledgements, least) }
+        return syncSet
+    }
+
     func beginning(_ syncSet: Durability.SyncSet, by me: MemberID) -> ClusterDocument {
         var next = self
         // Outside the quorum modes nothing depends on the current set, which may be an older primary's.

@@ -117,7 +117,7 @@ extension Node {
         report(of: member)?.report.unfit == nil && keepsUp(member)
     }
 
-    private func keepsUp(_ member: MemberID) -> Bool {
+    func keepsUp(_ member: MemberID) -> Bool {
         guard isReachable(member), isConnected(member), let flushed = progress(of: member)?.flushed,
             let mine = postgres.report?.position, report(of: member)?.report.unfitForQuorum == nil
         else { return false }
@@ -144,10 +144,7 @@ extension Node {
             let stays = counts && mayCount(member, document) && (!dropsSilent || isConnected(member))
             if member == me || stays || isReady(member, document) { members.append(member) }
         }
-        var syncSet = Durability.SyncSet(members)
-        // With too few standbys for the minimum, writes wait whatever the set says.
-        let least = document.leastAcknowledgements
-        if least < members.count { syncSet.acknowledgements = max(syncSet.acknowledgements, least) }
+        let syncSet = document.syncSet(of: spreadSyncMembers(members, document))
         if durability.mode == .automatic {
             if settings.unfitForQuorum != nil { return nil }
             return members.count >= 3 || hasThreeValidMembers(document) ? syncSet : nil
@@ -166,7 +163,7 @@ extension Node {
     }
 
     /// Commits have waited long enough for silent standbys, or too few standbys are left to end the wait.
-    private var isDropDue: Bool {
+    var isDropDue: Bool {
         guard let since = syncReplication.shortOfStandbysSince, let syncSet = document?.durability.target
         else {
             return false

@@ -17,6 +17,10 @@ struct ExplainView {
             lines += ["", "If a machine is lost now"]
             lines += rows(told.losses.map { ($0.lost.joined(separator: " or "), "", [$0.text]) })
         }
+        if let zones = told.zoneLosses, !zones.isEmpty {
+            lines += ["", "If a zone is lost now"]
+            lines += rows(zones.map { ($0.zone, $0.lost.joined(separator: ", "), [$0.text]) })
+        }
         return lines.joined(separator: "\n") + "\n"
     }
 

@@ -162,7 +162,7 @@ final class Doctor {
 
     /// Collects the findings of all members, and reports those that did not answer.
     func examineCluster(_ done: @escaping ([Finding]) -> Void) {
-        let status = node.status()
+        let (status, zones) = (node.status(), node.explanation().zoneFindings)
         peers.askAll(peers.others, PeerRequests.clock, "") { [self] clocks in
             let drift = Doctor.clockFindings(clocks, beside: node.configuration.nodeName)
             examineNode { [peers] mine in
@@ -174,7 +174,7 @@ final class Doctor {
                             node: $0.name)
                     }
                     let cluster = CheckFindings.cluster(status, beside: mine + others)
-                    done(cluster + drift + untimed + mine + others)
+                    done(cluster + zones + drift + untimed + mine + others)
                 }
             }
         }

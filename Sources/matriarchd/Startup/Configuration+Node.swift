@@ -53,6 +53,7 @@ extension Configuration {
             id: MemberID(nodeName), instance: "", address: nodeAddress, postgresPort: postgresPort,
             peerPort: peerPort, region: region, kind: nodeKind == .witness ? .witness : .data, tags: tags,
             joined: WallClock.now().seconds)
+        member.zone = zone
         if nodeKind == .proxy { member.becomeProxy() }
         return member
     }
