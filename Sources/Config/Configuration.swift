@@ -31,6 +31,8 @@ public struct Configuration: Hashable, Sendable {
     public var zone: String?
     public var nodeKind = NodeKind.data
     public var tags: [String] = []
+    /// By the tag `delay`.
+    public var replayDelay: Duration? { Tag.delay(in: tags) }
     public var dataDirectory = "/var/lib/matriarch/postgres"
     /// Nil: pg_wal stays where it is.
     public var walDirectory: String?

@@ -158,7 +158,8 @@ extension Setting {
                 'nosync': never a synchronous standby, and a failover does not count on it. The four without \
                 a value also take a boolean, as in 'nofailover=false'. Any other key=value is a label, left \
                 alone. 'replicatefrom=NODE': stream from that standby while it streams from the primary, \
-                unless commits need this one as a synchronous standby.
+                unless commits need this one as a synchronous standby. 'delay=1h': replays WAL that much \
+                later, has no vote, and implies nofailover, nosync and noloadbalance.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .restart,

@@ -3,10 +3,10 @@ enum Tag {
     /// Words that stand alone.
     static let words = ["nofailover", "nosync", "noloadbalance", "clonefrom"]
     /// Words with a value and a meaning of their own; any other `key=value` is a label.
-    static let withValue = ["replicatefrom", "priority"]
+    static let withValue = ["replicatefrom", "priority", "delay"]
 
     static let allowed =
-        "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, key=value"
+        "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, delay=DURATION, key=value"
 
     /// Patroni's name for `priority`.
     private static let patroniPriority = "failover_priority"
@@ -27,7 +27,12 @@ enum Tag {
         {
             tags.append("priority=\(min(max(priority, 0), 1000))")
         }
-        return tags
+        guard tags.contains(where: { name(of: $0) == "delay" }) else { return tags }
+        return tags + ["nofailover", "nosync", "noloadbalance"].filter { !tags.contains($0) }
+    }
+
+    static func delay(in tags: [String]) -> Duration? {
+        tags.first { name(of: $0) == "delay" }.flatMap { Quantity.parsed(value(of: $0)) }
     }
 
     private static func value(of tag: String) -> String { String(tag.dropFirst(name(of: tag).count + 1)) }
@@ -47,6 +52,10 @@ enum Tag {
             throw .bad("has the tag '\(tag)'; write \(name), \(name)=true or \(name)=false")
         }
         guard !name.isEmpty, !value.isEmpty else { throw .bad("has the tag '\(tag)'; write key=value") }
+        // Postgres counts the delay in milliseconds, in 32 bits.
+        if name == "delay", delay(in: [tag]).map((.seconds(1) ... .seconds(24 * 86400)).contains) != true {
+            throw .bad("has the tag '\(tag)'; the delay is a duration such as 1h, from 1s to 24d")
+        }
         if name == "priority", Int(value).map({ (0...1000).contains($0) }) != true {
             throw .bad("has the tag '\(tag)'; the priority is a whole number from 0 to 1000")
         }

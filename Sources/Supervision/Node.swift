@@ -363,7 +363,9 @@ public struct Node: Sendable {
 
     mutating func start(_ order: PostgresOrder) {
         switch order {
-        case .startStandby: slots.startingAsStandby()
+        case .startStandby(let configuration):
+            slots.startingAsStandby()
+            postgres.startedStandby(for: configuration.timeline)
         case .startPrimary:
             leadership?.primary.starting()
             slots.becomingPrimary()

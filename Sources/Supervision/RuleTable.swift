@@ -50,7 +50,8 @@ extension Rule {
         witness, adoptData, awaitPrimaryElsewhere, reinitialize, clone, stopForClone, awaitClone,
         stopForRewind, rewind, tornRewind, markCloning,
         // Rejoining: a standby learns where its WAL ends, and whether that has diverged.
-        awaitStandby, closeGate, awaitSettled, awaitPrimaryWord, markRewinding, diverged,
+        awaitStandby, closeGate, stopBeforeFork, awaitDelay, awaitSettled, awaitPrimaryWord, markRewinding,
+        diverged,
         // A standby follows the primary.
         aheadOfPrimary, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
         configureStandby, tendSlots, fetchSlots, loadSlots, standby,

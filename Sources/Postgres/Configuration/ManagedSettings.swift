@@ -147,7 +147,8 @@ package struct ManagedSettings {
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
         let bar: [(String, String)] = configuration.isReadOnly ? ReadOnlyMode.settings : []
-        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + bar
+        let delay = configuration.replayDelay.map { [("recovery_min_apply_delay", "\($0.milliseconds)ms")] }
+        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + bar + (delay ?? [])
     }
 
     private func terms(syncStandbys: String, lease: Duration, isDiskFull: Bool = false) throws -> Terms {
@@ -198,9 +199,10 @@ package struct ManagedSettings {
             && instance.replicationTLS(at: TLSFiles(instance).state?.stage ?? .off) != nil
     }
 
-    /// The keys of archiving are managed too while the cluster has a backup policy.
+    /// The keys of archiving are managed too while the cluster has a backup policy, and the delay of a tag.
     func manages(_ key: String, under configuration: ManagedConfiguration) -> Bool {
-        manages(key) || (configuration.backup != nil && ArchiveSettings.keys.contains(key))
+        manages(key) || (configuration.replayDelay != nil && key == "recovery_min_apply_delay")
+            || (configuration.backup != nil && ArchiveSettings.keys.contains(key))
     }
 
     /// Writes our file, its line in postgresql.conf, and pg_hba.

@@ -143,7 +143,8 @@ final class StatusQuery {
         // process that waits for more has replayed everything. A postmaster that was seen as primary has no
         // gate any more.
         let gate = last?.state == .primary ? .open : gateState(postmaster)
-        let replay = gate == .closed ? try replay(session, deadline) : nil
+        let isUnfed = gate == .closed || last?.state == .standby && last?.streaming == false
+        let replay = isUnfed ? try replay(session, deadline) : nil
         guard let facts = Facts(try session.query(repeated: Facts.question, until: deadline)) else {
             throw PostgresError(.lost, "asking for the role", "no answer")
         }
@@ -155,9 +156,11 @@ final class StatusQuery {
         report.foundingMarker = bootstrapMarker
         if facts.isRecovering {
             report.gate = gate
-            report.isReplayHeldUp = replay == .heldUp
-            report.hasReplayedAll =
+            let isExhausted =
                 replay == .exhausted || (replay == .underWay && goesInCircles(postmaster, facts))
+            report.isReplayHeldUp = gate == .closed && replay == .heldUp
+            report.hasReplayedAll = gate == .closed && isExhausted
+            report.hasBacklog = facts.stream == nil && !isExhausted
             try describeStandby(facts, &report)
         } else {
             report.position = facts.written
@@ -257,9 +260,7 @@ final class StatusQuery {
         report.hasDrifted =
             tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)
             || HostAddresses.hasDrifted(instance)
-        let pause =
-            occasion.replay == "paused"
-            ? PostgresReport.keptBehind + "paused (pg_wal_replay_resume())" : nil
+        let pause = occasion.replay == "paused" ? PostgresReport.replayPaused : nil
         report.unpromotable = found.unmet ?? found.unread ?? pause ?? found.delayed
     }
 

@@ -15,7 +15,7 @@ extension Rule {
             guard var configuration = node.managedConfiguration(asPrimary: false) else {
                 return .wait(nil)
             }
-            configuration.isKnownStandby = node.isKnownStandby
+            (configuration.isKnownStandby, configuration.forksToCut) = (node.isKnownStandby, node.forksToCut)
             return .order(.startStandby(configuration))
         })
 

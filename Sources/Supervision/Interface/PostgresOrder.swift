@@ -151,6 +151,10 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var isReadOnly = false
     /// This member keeps as little WAL as it can.
     public var savesSpace = false
+    /// Nil leaves `recovery_min_apply_delay` to the operator.
+    public var replayDelay: Duration?
+    /// A start sets aside the WAL past these forks that is not replayed yet.
+    public var forksToCut: [Position] = []
 }
 
 /// How an order ended; every ending brings a fresh report.

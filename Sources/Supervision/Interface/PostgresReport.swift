@@ -45,6 +45,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// Standby with its gate closed: every complete record of the local WAL has been replayed. Anything
     /// beyond is a partial record.
     public var hasReplayedAll = false
+    /// A standby that does not stream has WAL left to replay. Postgres connects upstream only after that.
+    public var hasBacklog = false
     /// If the WAL ends in a partial record: where that record would end. Its flushed part lies past
     /// `settled`.
     public var begunRecordEnd: LSN?
@@ -65,6 +67,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var unpromotable: String?
     /// The prefix of `unpromotable` when an operator has paused or delayed replay on purpose.
     public static let keptBehind = "its replay is "
+    public static let replayPaused = keptBehind + "paused (pg_wal_replay_resume())"
     /// The standby is unpromotable because its settings are lower than the WAL requires: replay is paused,
     /// and a promotion would end Postgres. The next start as a standby uses the required values.
     public var isBelowRequirements = false

@@ -123,6 +123,7 @@ extension Node {
     mutating func judgeVote(for member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
         if record.isProxy { return .refused("\(member) is a proxy: it never votes") }
+        if record.isDelayed { return .refused("\(member) is a delayed standby: first remove its tag delay") }
         if document.voters.contains(member), record.ballot != .never {
             return CommandAnswer(verdict: .accepted, lines: ["\(member) votes already"], target: member)
         }

@@ -106,6 +106,7 @@ extension ClusterDocument {
         guard let record = self.member(member) else { return "it is not a member" }
         if record.isLeaving { return "it is being removed" }
         if record.isProxy { return "it is a proxy" }
+        if record.isDelayed, member != primary?.member { return "it is a delayed standby" }
         if record.ballot == .never, member != primary?.member {
             return "its vote was taken by `matriarch member demote-voter`"
         }

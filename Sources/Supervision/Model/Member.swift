@@ -71,7 +71,10 @@ public struct Member: Hashable, Codable, Sendable {
     /// True for witnesses, and for members tagged `nofailover` or `priority=0`.
     public var neverLeads: Bool { kind == .witness || tags.contains("nofailover") || priority == 0 }
 
-    public var isOfferedForClones: Bool { kind == .data && tags.contains("clonefrom") }
+    /// On an agent of release 0.3 `delay` is a mere label, which brings no `nosync` along.
+    var isDelayed: Bool { tags.contains("nosync") && tags.contains { $0.hasPrefix("delay=") } }
+
+    public var isOfferedForClones: Bool { kind == .data && tags.contains("clonefrom") && !isDelayed }
 
     /// The name in the tag `replicatefrom=NODE`.
     var replicatesFrom: String? {

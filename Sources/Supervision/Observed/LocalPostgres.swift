@@ -17,6 +17,8 @@ struct LocalPostgres: Sendable {
     private(set) var followed: Upstream?
     /// When this agent last started Postgres.
     private(set) var startedAt: Instant?
+    /// The newest timeline of the history when this agent last started a standby.
+    private(set) var startedFor: Timeline?
     /// This agent has seen Postgres take clients as the primary.
     private(set) var wasPrimary = false
     /// Whether Postgres is alive according to the guard; nil while the guard does not answer.
@@ -58,6 +60,8 @@ struct LocalPostgres: Sendable {
         forgetConfiguration()
         startedAt = now
     }
+
+    mutating func startedStandby(for timeline: Timeline?) { startedFor = timeline }
 
     mutating func configured(_ configuration: ManagedConfiguration, _ outcome: PostgresOutcome) {
         guard outcome.result.failure == nil else { return }

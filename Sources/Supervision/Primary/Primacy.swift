@@ -54,6 +54,7 @@ extension Node {
     func managedConfiguration(asPrimary: Bool) -> ManagedConfiguration? {
         var configuration = asPrimary ? view.asPrimary : view.asStandby
         configuration?.savesSpace = space.isSaving
+        if !asPrimary { configuration?.replayDelay = settings.replayDelay }
         return configuration
     }
 

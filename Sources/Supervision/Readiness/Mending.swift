@@ -49,7 +49,9 @@ extension Node {
                 && document.member(heard.member)?.kind == .data && heard.report.state != .failed
         }
         // Commits wait only for the primary's own region.
-        let near = standbys.filter { document.member($0.member)?.region == document.primaryRegion }
+        let near = standbys.filter { heard in
+            document.member(heard.member).map { $0.region == document.primaryRegion && !$0.isDelayed } == true
+        }
         guard near.allSatisfy(\.report.streaming) else { return nil }
         return standbys.first { $0.report.asksToRestart == true && $0.report.streaming }?.member
     }

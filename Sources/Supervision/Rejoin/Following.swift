@@ -118,7 +118,7 @@ extension Rule {
         name: "standby", why: "This member is a standby and follows the primary.",
         applies: { _ in true },
         action: { node in
-            if node.postgres.report?.streaming != true {
+            if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
                 let advice = node.postgres.report?.unpromotable == nil ? Node.fullDiskAdvice : ""
                 return .wait(node.hasFullDisk ? "its disk is full" + advice : "not streaming yet")
             }
@@ -191,7 +191,7 @@ extension Node {
     mutating func watchStream() {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
-            && freshBeacon?.opened == true && postgres.report?.streaming == false
+            && freshBeacon?.opened == true && postgres.report?.streaming == false && !isWorkingOffDelay
         guard health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now) else { return }
         let primary = document?.primary?.member.name ?? "the primary"
         guard health.isCutOff else {

@@ -51,6 +51,8 @@ public struct Checks: Hashable, Sendable {
     public var isOpen = false
     /// The host that a standby streams from; nil when it receives nothing.
     public var upstream: String?
+    /// A delayed standby replays the WAL that it has, and streams afterwards.
+    public var isWorkingOffDelay = false
     /// What blocks the member, as text.
     public var reason: String?
     public var sample: CheckSample?
@@ -106,6 +108,7 @@ public struct Checks: Hashable, Sendable {
     }
 
     private var replication: CheckLine {
+        if isWorkingOffDelay { return CheckLine("replication", "replays its delayed WAL before it streams") }
         guard let upstream else {
             let why = reason.map { ": \($0)" } ?? ""
             return CheckLine("replication", "receives no WAL from a primary\(why)", isPassing: false)
@@ -140,7 +143,7 @@ extension Node {
         checks.isOpen = isOpen || isResuming
         if isStreaming { checks.upstream = postgres.report?.streamingFrom.map(Node.host) ?? "the primary" }
         checks.reason = graveError ?? healthWarning ?? writesStandStill ?? decision.reason
-        checks.sample = health.sample
+        (checks.sample, checks.isWorkingOffDelay) = (health.sample, isWorkingOffDelay)
         (checks.fullDisk, checks.loginFailure) = (document?.fullDisk, clientBar?.reason)
         return checks
     }
@@ -155,7 +158,7 @@ extension Node {
         switch memberRole {
         case .witness, .proxy: heardLeader != nil
         case .primary: isOpen
-        case .replica: isStreaming
+        case .replica: isStreaming || isWorkingOffDelay
         case .none: false
         }
     }

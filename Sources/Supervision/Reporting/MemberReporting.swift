@@ -4,9 +4,9 @@ import Consensus
 extension Node {
     /// Warns of a standby that looks healthy but could not take over, before a failover needs it.
     mutating func warnOfUnpromotable() {
-        guard postgres.state == .standby, announcer.changed(promotionObstacle: standbyObstacle) else {
-            return
-        }
+        guard postgres.state == .standby, settings.replayDelay == nil,
+            announcer.changed(promotionObstacle: standbyObstacle)
+        else { return }
         if let why = standbyObstacle {
             record(.unpromotable, .warning, "\(me) could not take over: \(why)")
         } else {

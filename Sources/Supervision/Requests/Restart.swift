@@ -37,7 +37,7 @@ extension Node {
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
         if restart.isStopOrdered, jobs.foreground == nil, isAlive,
-            isOpen || postgres.report?.streaming == true && !isLeader
+            isOpen || (isStreaming || isWorkingOffDelay) && !isLeader
         {
             requests.restartAnswered()
             if let settingsRefusal { return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker) }

@@ -17,7 +17,7 @@ extension Configuration {
             heartbeat: heartbeatInterval, maximumLagOnFailover: maximumLagOnFailover,
             coldStartWait: coldStartWait, stopTimeout: stopTimeout, credentials: try credentials(),
             agentVersion: Release.version)
-        settings.leastLease = leastLease
+        (settings.leastLease, settings.replayDelay) = (leastLease, replayDelay)
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         (settings.freshKey, settings.isTLSByDefault) = (SecureRandom.key(), !isSet("tls"))
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings) }

@@ -27,6 +27,7 @@ struct StartStandby {
         try Files.removeDurably(instance.adoptedMarker)
         try Launcher(context: context).prepareStart(configuration)
         let control = try ControlData.read(instance)
+        try UnreplayedWAL(context: context, control: control).cut(past: configuration.forksToCut)
         let removed = try context.wal.sanitize(
             for: control, limit: configuration.timeline, history: configuration.history)
         if !removed.isEmpty {

@@ -1,0 +1,50 @@
+import Consensus
+
+// A standby tagged `delay` keeps its distance through restarts and failovers (protocol: Delayed standbys).
+
+extension Rule {
+    static let stopBeforeFork = Rule(
+        name: "stop-before-fork",
+        why:
+            "A delayed standby is restarted without the WAL past a fork, since a rewind would end its delay.",
+        applies: { $0.isHeadingPastFork && $0.mayTry(.stop) },
+        action: { .order(.stop(bound: $0.settings.stopTimeout)) })
+
+    static let awaitDelay = Rule(
+        name: "await-delay", why: "A delayed standby connects upstream once it has replayed the WAL it has.",
+        applies: { $0.isWorkingOffDelay && $0.postgres.report?.gate == .closed },
+        action: { node in
+            guard Rule.configureStandby.applies(node) else {
+                return .wait(node.postgres.report?.unpromotable)
+            }
+            return Rule.configureStandby.action(node)
+        })
+}
+
+extension Node {
+    /// This delayed standby receives nothing, and that is in order.
+    var isWorkingOffDelay: Bool {
+        settings.replayDelay != nil && postgres.state == .standby && postgres.report?.hasBacklog == true
+    }
+
+    /// Whether the timelines of the local WAL mean what the document says.
+    private var hasKnownHistory: Bool { store.data.isStray != true && store.data.lostBranches == nil }
+
+    /// Where the history leaves each former timeline.
+    var forksToCut: [Position] {
+        guard settings.replayDelay != nil, hasKnownHistory, let document else { return [] }
+        return document.activeLineages.compactMap { lineage in
+            lineage.parent.flatMap { parent in lineage.switchLSN.map { Position(timeline: parent, lsn: $0) } }
+        }
+    }
+
+    /// A restart would end a pause of replay, and paused replay passes no fork.
+    fileprivate var isHeadingPastFork: Bool {
+        guard isWorkingOffDelay, hasKnownHistory, hasPrimaryBeacon, let report = postgres.report,
+            report.gate == .closed, report.unpromotable != PostgresReport.replayPaused,
+            postgres.startedFor != view.primary?.timeline
+        else { return false }
+        if report.settled != nil { return awaitsReplay }
+        return report.position.flatMap { document?.standing(of: $0) } == .ancestor
+    }
+}
