@@ -102,6 +102,8 @@ public struct BackupPlanner: Sendable {
         pausedUntil = now.steady + Self.pause(after: repairs)
     }
 
+    public mutating func forgetPause() { (failures, pausedUntil) = (0, .min) }
+
     /// The pause after one more attempt than `count` has failed.
     public static func pause(after count: Int) -> Int64 { min(firstPause << min(count, 16), longestPause) }
 }

@@ -26,6 +26,8 @@ public struct BackupProgress: Hashable, Codable, Sendable {
     /// What the catalog says of the finished backup.
     public var backup: BackupCatalog.Backup?
     public var failure: String?
+    /// The label of the backup that the same command took in the second repository.
+    public var second: String?
 
     public init(_ stage: Stage) { self.stage = stage }
 
@@ -51,19 +53,20 @@ public struct BackupProgress: Hashable, Codable, Sendable {
 public struct BackupRun: Sendable {
     let policy: BackupPolicy
     let instance: PostgresInstance
+    let rank: RepositoryRank
 
     /// The agent needs a moment to bring a new policy into force.
     private static let settlingTime = Duration.seconds(30)
 
-    public init(_ policy: BackupPolicy, _ instance: PostgresInstance) {
-        (self.policy, self.instance) = (policy, instance)
+    public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryRank = .first) {
+        (self.policy, self.instance, self.rank) = (policy, instance, rank)
     }
 
     /// - Returns: the label of the backup. It is a full one if there was none to build on.
     public func take(
         _ kind: BackupCatalog.Kind, isWanted: () -> Bool, onProgress: @escaping (BackupProgress) -> Void
     ) throws(BackupError) -> String {
-        let tool = PgBackRest(instance, stanza: policy.repository.stanza)
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza, rank: rank)
         try awaitArchiving(by: tool, isWanted: isWanted)
         var progress = BackupProgress(.starting)
         // The standard output has a line for each file, so errors are taken from the other one.

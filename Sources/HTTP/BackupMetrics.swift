@@ -1,7 +1,7 @@
 internal import Supervision
 
 /// Every member has these from the document and the primary's beacon. They are left out while backups, or
-/// archiving, are off.
+/// archiving, are off. Of two repositories they tell the worse.
 extension Metric {
     static let backups = [
         Metric("matriarch_backup_configured", .gauge, "1 when the cluster has a backup repository.") {
@@ -39,8 +39,10 @@ extension Metric {
         time("matriarch_backup_last_full_timestamp_seconds", "When the newest full backup ended.") {
             $0.record?.newestFull?.ended
         },
-        time("matriarch_backup_restorable_from_timestamp_seconds", "The earliest time that can be restored.")
-        {
+        time(
+            "matriarch_backup_restorable_from_timestamp_seconds", "The earliest time that can be restored.",
+            isLaterWorse: true
+        ) {
             $0.record?.restorableFrom
         },
         time("matriarch_backup_verify_timestamp_seconds", "When the last restore test ended.") {
@@ -51,12 +53,18 @@ extension Metric {
     private static func failure(
         _ name: String, _ help: String, text: @escaping @Sendable (BackupStatus) -> String?
     ) -> Metric {
-        Metric(name, .gauge, help) { $0.report.status.backup.map { text($0) == nil ? 0 : 1 } }
+        Metric(name, .gauge, help) {
+            $0.report.status.repositories.map { text($0.backup) == nil ? 0 : 1 }.max()
+        }
     }
 
     private static func time(
-        _ name: String, _ help: String, seconds: @escaping @Sendable (BackupStatus) -> Int64?
+        _ name: String, _ help: String, isLaterWorse: Bool = false,
+        seconds: @escaping @Sendable (BackupStatus) -> Int64?
     ) -> Metric {
-        Metric(name, .gauge, help) { $0.report.status.backup.flatMap(seconds).map(Double.init) }
+        Metric(name, .gauge, help) {
+            let times = $0.report.status.repositories.compactMap { seconds($0.backup) }
+            return (isLaterWorse ? times.max() : times.min()).map(Double.init)
+        }
     }
 }

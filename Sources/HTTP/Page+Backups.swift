@@ -11,12 +11,14 @@ extension Page {
 
     /// What keeps the cluster from being restored, for the box of the verdict.
     var backupTroubles: [HTML] {
-        let backup = report.status.backup
-        let troubles = [
-            report.status.archive?.failure.map { "WAL is not archived: \($0)" }, backup?.record?.gap,
-            backup?.record?.failure, backup?.record?.overdue,
-            backup?.verification?.failure.map { "the last restore test failed: \($0)" },
-        ]
+        var troubles = [report.status.archive?.failure.map { "WAL is not archived: \($0)" }]
+        for (prefix, backup) in report.status.repositories {
+            let own = [
+                backup.record?.gap, backup.record?.failure, backup.record?.overdue,
+                backup.verification?.failure.map { "the last restore test failed: \($0)" },
+            ]
+            troubles += own.map { $0.map { prefix + $0 } }
+        }
         return troubles.compactMap(\.self).map { "<p class=\"remedy\">Backups: \($0)</p>" }
     }
 }

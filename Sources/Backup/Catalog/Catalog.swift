@@ -123,6 +123,8 @@ public struct BackupCatalog: Hashable, Sendable {
     public var former: [BackupCatalog] = []
     var periods: [Period] = []
 
+    public init() {}
+
     /// The newest backup that can be restored.
     public var newest: Backup? { backups.last(where: \.isRestorable) }
 

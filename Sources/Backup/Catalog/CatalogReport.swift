@@ -27,8 +27,12 @@ public struct CatalogReport: Hashable, Codable, Sendable {
     /// The version that writes into the repository now, if it is known there.
     public var major: Int?
 
+    /// Why nothing is known of one of two repositories.
+    public var unreadable: String?
+
     private enum CodingKeys: String, CodingKey {
         case repository, backups, spans, gaps, gap, unfinished, next, verified, failure, overdue, major
+        case unreadable
         case archiveFailure = "archive_failure"
         case foreignTimelines = "foreign_timelines"
     }
@@ -61,6 +65,31 @@ public struct CatalogReport: Hashable, Codable, Sendable {
         try keys.encode(archiveFailure, forKey: .archiveFailure)
         try keys.encode(overdue, forKey: .overdue)
         try keys.encode(major, forKey: .major)
+        try keys.encodeIfPresent(unreadable, forKey: .unreadable)
         try keys.encode(foreignTimelines, forKey: .foreignTimelines)
+    }
+}
+
+/// The report of the first repository, with that of the second under one more key.
+public struct CatalogReports: Hashable, Codable, Sendable {
+    public var first: CatalogReport
+    public var second: CatalogReport?
+
+    private enum CodingKeys: String, CodingKey { case second }
+
+    public init(_ first: CatalogReport, second: CatalogReport?) {
+        (self.first, self.second) = (first, second)
+    }
+
+    public init(from decoder: any Decoder) throws {
+        first = try CatalogReport(from: decoder)
+        second = try decoder.container(keyedBy: CodingKeys.self).decodeIfPresent(
+            CatalogReport.self, forKey: .second)
+    }
+
+    public func encode(to encoder: any Encoder) throws {
+        try first.encode(to: encoder)
+        var keys = encoder.container(keyedBy: CodingKeys.self)
+        try keys.encode(second, forKey: .second)
     }
 }

@@ -7,6 +7,9 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
     public var options: [BackupRepository.Option] = []
     public var secrets: [BackupRepository.Option] = []
     public var certificateAuthority: String?
+    /// Of `--option` and of `--option-file`; nil without any.
+    public var extraOptions: [BackupRepository.Option]?
+    public var extraSecrets: [BackupRepository.Option]?
 
     public init() {}
 
@@ -25,39 +28,60 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         next.options = Self.merged(next.options, options)
         next.secrets = Self.merged(next.secrets, secrets)
         next.certificateAuthority = certificateAuthority ?? next.certificateAuthority
-        guard next.isS3 else {
-            guard (options + secrets).allSatisfy({ Name.ofCipher.contains($0.name) }),
-                certificateAuthority == nil
-            else {
+        if !next.isS3 {
+            guard self == withoutS3Flags else {
                 throw BackupError("the flags --s3-… need --repository s3://BUCKET/PREFIX, not a directory")
             }
-            next.options.removeAll { !Name.ofCipher.contains($0.name) }
-            next.secrets.removeAll { !Name.ofCipher.contains($0.name) }
-            next.certificateAuthority = nil
-            return next
+            if present?.isS3 == true {
+                next.remove { $0.hasPrefix("repo1-s3-") || $0.hasPrefix("repo1-storage-") }
+                next.certificateAuthority = nil
+            }
         }
+        let extras = ((extraOptions ?? []) + (extraSecrets ?? [])).map(\.name)
+        next.remove { [isS3 = next.isS3] in extras.contains($0) || isS3 && $0 == Name.type }
+        next.options = Self.merged(next.options, extraOptions?.filter { !$0.value.isEmpty } ?? [])
+        next.secrets = Self.merged(next.secrets, extraSecrets?.filter { !$0.value.isEmpty } ?? [])
+        guard next.isS3 else { return next }
         guard let host = next[Name.endpoint] else {
             throw BackupError("--s3-endpoint is missing: give a host such as s3.eu-west-1.amazonaws.com")
         }
         // With the key type `shared`, pgBackRest asks no metadata service for them.
-        guard next[Name.key] != nil, next[Name.keySecret] != nil else {
+        guard
+            next[Name.keyType] ?? "shared" != "shared" || next[Name.key] != nil && next[Name.keySecret] != nil
+        else {
             throw BackupError(
                 "the S3 keys are missing: give --s3-key-file, or set AWS_ACCESS_KEY_ID and "
                     + "AWS_SECRET_ACCESS_KEY"
             )
         }
         let defaults: [BackupRepository.Option] = [
-            .init(Name.region, "us-east-1"), .init("repo1-s3-key-type", "shared"),
+            .init(Name.region, "us-east-1"), .init(Name.keyType, "shared"),
             .init(Name.uriStyle, host.hasSuffix(".amazonaws.com") ? "host" : "path"),
         ]
-        next.options = Self.merged(defaults, next.options)
+        next.options = Self.merged(defaults.filter { next[$0.name] == nil }, next.options)
         return next
+    }
+
+    /// What of this change concerns a directory too.
+    public var withoutS3Flags: RepositoryChange {
+        var rest = self
+        rest.options.removeAll { !BackupRepository.Name.ofCipher.contains($0.name) }
+        rest.secrets.removeAll { !BackupRepository.Name.ofCipher.contains($0.name) }
+        rest.certificateAuthority = nil
+        return rest
     }
 
     /// Sorted, so that equal settings make equal policies.
     private static func merged(
         _ old: [BackupRepository.Option], _ new: [BackupRepository.Option]
     ) -> [BackupRepository.Option] {
-        (old.filter { option in !new.contains { $0.name == option.name } } + new).sorted { $0.name < $1.name }
+        Dictionary((old + new).map { ($0.name, $0) }) { $1 }.values.sorted { $0.name < $1.name }
+    }
+}
+
+extension BackupRepository {
+    mutating func remove(where isUnwanted: (String) -> Bool) {
+        options.removeAll { isUnwanted($0.name) }
+        secrets.removeAll { isUnwanted($0.name) }
     }
 }

@@ -8,7 +8,7 @@ struct RepositoryDirectory {
     private let path: String
 
     init?(_ repository: BackupRepository) {
-        if repository.isS3 { return nil }
+        guard repository.isDirectory else { return nil }
         path = repository.location
     }
 

@@ -20,7 +20,9 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
 
     /// - Parameter document: a committed one, since a deposed primary would take its successor for foreign.
     public init(_ document: ClusterDocument, after former: RepositoryNote?) {
-        let known = (former?.foreignTimelines ?? []) + (document.backupRecord?.foreignTimelines ?? [])
+        let known =
+            (former?.foreignTimelines ?? [])
+            + document.repositories.flatMap { document.backups($0)?.record?.foreignTimelines ?? [] }
         (access, foreignTimelines) = (document.wantedAccess, Set(known).sorted())
     }
 

@@ -30,6 +30,19 @@ public struct RepositoryRequest: Hashable, Codable, Sendable {
     }
 }
 
+extension RepositoryChange {
+    /// A new second repository is encrypted like the first, unless it gets a passphrase of its own.
+    public func appliedAsSecond(in document: ClusterDocument) throws(BackupError) -> BackupPolicy {
+        let stanza =
+            document.backup?.repository.stanza ?? BackupRepository.stanza(ofCluster: document.clusterName)
+        var like = document.backup?.repository
+        like?.remove { !BackupRepository.Name.ofCipher.contains($0) }
+        like?.certificateAuthority = nil
+        let repository = try applied(to: document.backups(.second)?.policy.repository ?? like, stanza: stanza)
+        return BackupPolicy(repository: repository, schedule: document.backup?.schedule ?? BackupSchedule())
+    }
+}
+
 /// The answer of `matriarch backup configure`: the settings without secrets, and what was done.
 public struct RepositoryAnswer: Hashable, Codable, Sendable {
     public struct Settings: Hashable, Codable, Sendable {
@@ -41,6 +54,8 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
         public var uriStyle: String?
         public var hasOwnAuthority: Bool
         public var schedule: BackupSchedule
+        /// Those without a flag, with the values of secret ones left out; nil when there is none.
+        public var options: [String]?
 
         private enum CodingKeys: String, CodingKey {
             case repository
@@ -51,6 +66,7 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
             case uriStyle = "s3_uri_style"
             case hasOwnAuthority = "s3_own_ca"
             case schedule
+            case options
         }
 
         init(_ policy: BackupPolicy) {
@@ -60,6 +76,17 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
             endpoint = given[Name.endpoint].map { "\($0):\(given[Name.port] ?? "443")" }
             (region, uriStyle) = (given[Name.region], given[Name.uriStyle])
             (hasOwnAuthority, schedule) = (given.certificateAuthority != nil, policy.schedule)
+            let flagged =
+                Name.ofCipher
+                + (given.isS3
+                    ? [Name.endpoint, Name.port, Name.region, Name.uriStyle, Name.key, Name.keySecret] : [])
+            let plain = given.options.filter {
+                !flagged.contains($0.name) && $0 != .init(Name.keyType, "shared")
+            }
+            let all =
+                plain.map { "\($0.name)=\($0.value)" }
+                + given.secrets.map(\.name).filter { !flagged.contains($0) }
+            options = all.isEmpty ? nil : all
         }
     }
 
@@ -67,14 +94,16 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
     public var lines: [String]
     /// Nil when there are no backups.
     public var settings: Settings?
+    public var second: Settings?
 
     private enum CodingKeys: String, CodingKey {
         case verdict
         case lines
         case settings = "backup"
+        case second = "second_backup"
     }
 
-    public init(_ policy: BackupPolicy?, lines: [String]) {
-        (settings, self.lines) = (policy.map(Settings.init), lines)
+    public init(_ policy: BackupPolicy?, second: BackupPolicy? = nil, lines: [String]) {
+        (settings, self.second, self.lines) = (policy.map(Settings.init), second.map(Settings.init), lines)
     }
 }

@@ -43,8 +43,11 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     /// The directories that did not exist before `open`, parents first.
     public var absent: [String] = []
 
-    public init(_ policy: BackupPolicy) {
-        self.policy = policy
+    /// Nil from an agent of release 0.3.
+    private let rank: RepositoryRank?
+
+    public init(_ policy: BackupPolicy, as rank: RepositoryRank = .first) {
+        (self.policy, self.rank) = (policy, rank)
         stanza = PgBackRest.trialStanzaPrefix + SecureRandom.key().prefix(12)
     }
 
@@ -92,6 +95,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     private func look(_ bench: PgBackRest) throws -> Outcome {
         let instance = bench.instance
         try bench.checkVersion()
+        try bench.checkOptions()
         try RepositoryDirectory(repository)?.checkPlace(on: instance)
         let archiver = try RunningArchiver(instance, within: .seconds(10))
         var outcome = Outcome()
@@ -122,7 +126,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     private func join(_ bench: PgBackRest) throws {
         guard try bench.allStanzas().contains(stanza) else {
             let advice =
-                repository.isS3
+                !repository.isDirectory
                 ? "the endpoint must lead all members to one server"
                 : "all data members must share the directory (NFS, for example); or use S3"
             throw BackupError("it is not the same repository as on the primary: \(advice)")
@@ -133,7 +137,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     }
 
     private func confirm(_ instance: PostgresInstance) throws {
-        let tool = PgBackRest(instance, stanza: repository.stanza)
+        let tool = PgBackRest(instance, stanza: repository.stanza, rank: rank ?? .first)
         let deadline = Deadline.after(.seconds(20))
         func isInForce() throws -> Bool {
             let archiver = try RunningArchiver(instance, within: .seconds(5))

@@ -5,6 +5,8 @@ public import Supervision
 public struct RestoreSource: Hashable, Codable, Sendable {
     public var location: String
     public var stanza: String
+    /// Nil from an agent of release 0.3.
+    public var rank: RepositoryRank?
     public var mark: RestoreMark?
     /// Why the primary has named no position.
     public var whyNoMark: String?
@@ -21,6 +23,7 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     private enum CodingKeys: String, CodingKey {
         case location
         case stanza
+        case rank
         case mark
         case whyNoMark = "why_no_mark"
         case systemIdentifier = "system_identifier"
@@ -36,6 +39,11 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         (systemIdentifier, timeline, systems) = (cluster.systemIdentifier, cluster.timeline, cluster.systems)
         programs = document?.upgrade.map { PostgresPrograms(major: $0.to, directory: $0.programs) }
         forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
+    }
+
+    /// For the cluster's own repository.
+    public func tool(on instance: PostgresInstance) -> PgBackRest {
+        PgBackRest(instance, stanza: stanza, rank: rank ?? .first)
     }
 
     /// Reads the repository, and chooses version, backup and goal. Blocks.

@@ -68,7 +68,7 @@ public struct Verify: Sendable {
         var log = ""
         do {
             let (plan, tool, _) = try source.plan(
-                to: .latest, by: PgBackRest(instance, stanza: source.stanza), isWanted: isWanted)
+                to: .latest, by: source.tool(on: instance), isWanted: isWanted)
             backup = plan.backup
             let room = DiskRoom(
                 at: Files.directory(of: directory), beside: instance, limit: diskLimit, keeping: Self.reserve)

@@ -169,7 +169,12 @@ public enum ArgumentParser {
                 throw usage("--\(flag.name): takes no value", entry)
             }
             if flag.value == "" { throw usage("--\(flag.name): the value is empty", entry) }
-            if arguments.updateValue(flag.value ?? "true", forKey: flag.name) != nil {
+            if entry.flag(flag.name)?.isRepeated == true, let value = flag.value {
+                if value.unicodeScalars.contains("\n") {
+                    throw usage("--\(flag.name): has a line break", entry)
+                }
+                arguments[flag.name] = (arguments[flag.name].map { $0 + "\n" } ?? "") + value
+            } else if arguments.updateValue(flag.value ?? "true", forKey: flag.name) != nil {
                 throw usage("--\(flag.name): is given twice", entry)
             }
         }

@@ -9,7 +9,13 @@ extension CommandTable {
         CommandFlag("s3-ca-file", "FILE", help: "certificates (PEM) to trust in place of the system's"),
         CommandFlag(
             "s3-key-file", "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
+        CommandFlag("option", "KEY=VALUE", help: "an option of pgBackRest; may be repeated", repeated: true),
+        CommandFlag("option-file", "FILE", help: "secret options, one on each line; - for stdin"),
     ]
+
+    private static func from(_ usual: String) -> CommandFlag {
+        CommandFlag("from", "first|second", help: "which repository; \(usual) when left out")
+    }
 
     static let backups: [CommandEntry] = [
         CommandEntry(
@@ -22,8 +28,10 @@ extension CommandTable {
                 With --repository s3://… and no --s3-key-file, the keys are taken from AWS_ACCESS_KEY_ID and
                 AWS_SECRET_ACCESS_KEY. Keep the passphrase outside the cluster too: nothing can be restored
                 without it.
+                Keys and options are for each repository that the same call names, and else for the first.
                 """,
             flags: repositoryFlags + [
+                CommandFlag("second-repository", "PLACE", help: "all backups and WAL also go there; or off"),
                 CommandFlag("full-every", "DURATION", help: "between full backups, or off; at first 7d"),
                 CommandFlag(
                     "diff-every", "DURATION", help: "between differential backups, or off; at first 1d"),
@@ -67,7 +75,10 @@ extension CommandTable {
 
                 The test goes on if the command is interrupted; `matriarch backup list` shows its result.
                 """,
-            flags: [CommandFlag("node", "NODE", help: "the member that restores; a standby when left out")],
+            flags: [
+                CommandFlag("node", "NODE", help: "the member that restores; a standby when left out"),
+                from("the first"),
+            ],
             place: .agent),
         CommandEntry(
             id: .restore, summary: "Restore to a point in time, beside the cluster or as a new one.",
@@ -93,6 +104,7 @@ extension CommandTable {
                 CommandFlag("directory", "DIR", help: "a new or empty directory for the copy"),
                 CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),
+                from("the one in better order"),
                 CommandFlag("dry-run", help: "only say what would be restored"),
                 neverAsked,
             ] + repositoryFlags,

@@ -8,8 +8,11 @@ public struct CommandFlag: Hashable, Sendable {
     public let value: String?
     public let help: String
 
-    init(_ name: String, _ value: String? = nil, help: String) {
-        self.name = name
+    /// It may be given several times, and its values travel as lines.
+    let isRepeated: Bool
+
+    init(_ name: String, _ value: String? = nil, help: String, repeated: Bool = false) {
+        (self.name, isRepeated) = (name, repeated)
         self.value = value
         self.help = help
     }

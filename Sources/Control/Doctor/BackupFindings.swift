@@ -4,12 +4,16 @@ public import Supervision
 extension StatusReport {
     /// What keeps the cluster from being restored.
     public var backupTroubles: [Finding] {
-        let (record, test) = (backup?.record, backup?.verification)
+        let remedy = "repair the archive before pg_wal fills the primary's disk"
+        let archiving = archive?.failure.map {
+            Finding(.alarm, "backup", "WAL is not archived: \($0)", remedy: remedy)
+        }
+        return [archiving].compactMap(\.self) + repositories.flatMap(Self.troubles)
+    }
+
+    private static func troubles(_ prefix: String, _ backup: BackupStatus) -> [Finding] {
+        let (record, test) = (backup.record, backup.verification)
         let troubles: [(Finding.Severity, text: String?, remedy: String)] = [
-            (
-                .alarm, archive?.failure.map { "WAL is not archived: \($0)" },
-                "repair the archive before pg_wal fills the primary's disk"
-            ),
             (
                 .alarm, record?.gap,
                 "matriarch backup create, unless `matriarch backup list` shows one running"
@@ -22,18 +26,20 @@ extension StatusReport {
             ),
         ]
         return troubles.compactMap { severity, text, remedy in
-            text.map { Finding(severity, "backup", $0, remedy: remedy) }
+            text.map { Finding(severity, "backup", prefix + $0, remedy: remedy) }
         }
     }
 
     /// Where backups go and how old the newest is; nil while they are off.
     public var backupSummary: String? {
-        guard let backup else { return nil }
-        let newest = backup.record?.newest.map {
-            "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
-        }
         let none = upgrade == nil ? "there is none yet" : "there is none of this version yet"
-        return "go to \(backup.repository); \(newest ?? none)"
+        let places = repositories.map { _, backup in
+            let newest = backup.record?.newest.map {
+                "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
+            }
+            return "go to \(backup.repository); \(newest ?? none)"
+        }
+        return places.isEmpty ? nil : places.joined(separator: ". They also ")
     }
 
     /// How far the archive is behind; nil when that is not known.
@@ -50,7 +56,7 @@ extension StatusReport {
     var backupFindings: [Finding] {
         let troubles = backupTroubles
         guard troubles.isEmpty, let backupSummary else { return troubles }
-        guard backup?.record?.newest == nil else {
+        guard repositories.contains(where: { $0.backup.record?.newest == nil }) else {
             return [Finding(.ok, "backup", "backups \(backupSummary)")]
         }
         return [Finding(.note, "backup", "backups \(backupSummary)", remedy: "matriarch backup create")]

@@ -103,7 +103,7 @@ public struct ReleasedData {
         try ClosedStandby(instance: instance).forget()
         // The agent's keys and passwords in the runtime directory.
         try Files.removeTree(TLSFiles(instance).directory)
-        try PgBackRest(instance, stanza: "").forget()
+        for rank in RepositoryRank.allCases { try PgBackRest(instance, stanza: "", rank: rank).forget() }
         for path in [Gate(instance: instance).serviceFile, ClientClasses.file(instance)]
         where Files.exists(path) { try Files.removeDurably(path) }
     }

@@ -112,6 +112,6 @@ struct ReleasedFiles {
             "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
                 + "\(tool.program.shellWord) --config=\(tool.settingsFile.shellWord) "
                 + "--stanza=\(tool.stanza) backup",
-        ]
+        ] + (member.document.backups(.second) == nil ? [] : ["The second repository gets no more WAL"])
     }
 }

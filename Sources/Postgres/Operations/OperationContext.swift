@@ -66,7 +66,7 @@ struct OperationContext {
             throw PostgresError.refused(doing, "Postgres runs in it: it must be stopped first")
         }
         try requireNoOtherPostmaster(doing)
-        try instance.pushScript.endWorkers()
+        try instance.endArchiveWorkers()
     }
 
     /// The agent neither changes files under a Postgres that somebody else started nor stops it.

@@ -28,11 +28,15 @@ package enum ArchiveSettings {
     {
         let tool = PgBackRest(instance, stanza: configuration.backup?.repository.stanza ?? "")
         do {
-            if let policy = configuration.backup {
-                try tool.write(policy)
-                try PushScript(tool).write()
+            try configuration.backup.map(tool.write) ?? tool.forget()
+            let second = PgBackRest(instance, stanza: tool.stanza, rank: .second)
+            if let policy = configuration.secondBackup {
+                try second.write(policy)
+                try PushScript(tool).write(beside: second)
             } else {
-                try tool.forget()
+                if configuration.backup != nil { try PushScript(tool).write() }
+                try PushScript(tool).resume()
+                try second.forget()
             }
         } catch {
             Log.warning("pgBackRest's settings file can't be brought up to date", [("error", "\(error)")])

@@ -20,6 +20,12 @@ public struct PgBackRest: Sendable {
         self.directory = directory ?? instance.runtimeDirectory + "/pgbackrest"
     }
 
+    /// For one of the cluster's repositories.
+    public init(_ instance: PostgresInstance, stanza: String, rank: RepositoryRank) {
+        let directory = rank == .first ? nil : instance.runtimeDirectory + "/pgbackrest-second"
+        self.init(instance, stanza: stanza, directory: directory)
+    }
+
     package var settingsFile: String { directory + "/pgbackrest.conf" }
     private var authorityFile: String { directory + "/ca.crt" }
 
@@ -42,7 +48,8 @@ public struct PgBackRest: Sendable {
         "/usr/bin/env -i " + ([program] + commonArguments).map(\.shellQuoted).joined(separator: " ")
     }
 
-    package var archiveCommand: String { PushScript(self).archiveCommand }
+    /// One command serves both of the cluster's repositories.
+    package var archiveCommand: String { instance.pushScript.archiveCommand }
 
     public func write(_ policy: BackupPolicy) throws {
         let text = try settings(policy)
@@ -50,7 +57,9 @@ public struct PgBackRest: Sendable {
         if let authority = policy.repository.certificateAuthority {
             _ = try Files.replaceIfDifferent(authorityFile, authority)
         }
-        if try Files.replaceIfDifferent(settingsFile, text) { try PushScript(self).endWorkers() }
+        guard try Files.replaceIfDifferent(settingsFile, text) else { return }
+        try PushScript(self).endWorkers()
+        try PushScript(self).resume()
     }
 
     package func isWritten(_ policy: BackupPolicy) throws(BackupError) -> Bool {
@@ -59,22 +68,25 @@ public struct PgBackRest: Sendable {
 
     private func settings(_ policy: BackupPolicy) throws(BackupError) -> String {
         let repository = policy.repository
-        var global = Self.place(of: repository.location) + repository.options + repository.secrets
+        var own = Self.place(of: repository.location)
         if repository.certificateAuthority != nil {
-            global.append(.init("repo1-storage-ca-file", authorityFile))
+            own.append(.init("repo1-storage-ca-file", authorityFile))
         }
-        global += [
+        own += [
             .init("repo1-bundle", "y"), .init("repo1-retention-full-type", "time"),
             .init("repo1-retention-full", "\(policy.schedule.retentionDays)"), .init("compress-type", "zst"),
             .init("start-fast", "y"), .path("lock-path", directory), .path("spool-path", directory),
             .init("log-level-file", "off"), .init("log-timestamp", "n"),
         ]
-        let cores = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         var text = "# Written by matriarchd; change it with: matriarch backup configure\n"
-        text += try Self.section("global", global)
+        text += try Self.section("global", own.filter { repository[$0.name] == nil } + repository.options)
+        if !repository.secrets.isEmpty {
+            text += try Self.lines(repository.secrets, after: Self.secretsHeading)
+        }
         // A backup leaves half of the cores to Postgres. Pushes of WAL mostly wait for the repository.
+        let cores = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         let shares = [("backup", max(1, cores / 2)), ("restore", cores), ("archive-push", max(4, cores))]
-        for (command, workers) in shares {
+        for (command, workers) in shares where repository["process-max"] == nil {
             text += try Self.section(
                 "global:" + command, [.init("process-max", "\(min(workers, Self.mostWorkers))")])
         }
@@ -91,16 +103,24 @@ public struct PgBackRest: Sendable {
                 ])
     }
 
+    private static let secretsHeading = "# Secrets"
+
+    private static func section(_ name: String, _ options: [BackupRepository.Option]) throws(BackupError)
+        -> String
+    {
+        try "\n" + lines(options, after: "[\(name)]")
+    }
+
     /// pgBackRest knows no quoting: a value is the rest of its line, `#` and `=` included.
-    private static func section(
-        _ name: String, _ options: [BackupRepository.Option]
-    ) throws(BackupError) -> String {
-        let lines = ["[\(name)]"] + options.map { "\($0.name)=\($0.value)" }
+    private static func lines(_ options: [BackupRepository.Option], after heading: String) throws(BackupError)
+        -> String
+    {
+        let lines = [heading] + options.map { "\($0.name)=\($0.value)" }
         if let broken = lines.first(where: { $0.utf8.contains { $0 < UInt8(ascii: " ") } }) {
             let option = String(decoding: broken.utf8.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
             throw BackupError("pgBackRest can't take \(option): it has a line break or a control character")
         }
-        return "\n" + lines.joined(separator: "\n") + "\n"
+        return lines.joined(separator: "\n") + "\n"
     }
 
     /// Removes the settings file with its secrets.
@@ -139,7 +159,8 @@ public struct PgBackRest: Sendable {
     /// - Returns: the standard output.
     @discardableResult
     public func run(
-        _ arguments: [String], within limit: Duration?, isWanted: () -> Bool = { true },
+        _ arguments: [String], within limit: Duration?, withWarnings: Bool = false,
+        isWanted: () -> Bool = { true },
         onLine: ((String) -> Void)? = nil
     ) throws(BackupError) -> String {
         // `version` refuses all options.
@@ -163,7 +184,7 @@ public struct PgBackRest: Sendable {
             throw BackupError(
                 "pgBackRest " + (Deadline.isPast(deadline) ? "did not end in time" : "was stopped"))
         }
-        if exit.isSuccess { return child.captured(.output) }
+        if exit.isSuccess { return child.captured(.output) + (withWarnings ? child.captured(.error) : "") }
         let error = child.captured(.error)
         let said = withoutSecrets(error.contains("ERROR:") ? error : error + "\n" + child.captured(.output))
         let failure = BackupError(exit, said: said)
@@ -181,9 +202,13 @@ public struct PgBackRest: Sendable {
     /// An S3 server may quote the key in its refusal, and pgBackRest prints that.
     func withoutSecrets(_ text: String) -> String {
         let lines = (try? Files.readText(settingsFile))?.split(separator: "\n") ?? []
-        let secrets = BackupRepository.Name.secrets.flatMap { name in
-            lines.filter { $0.utf8.starts(with: (name + "=").utf8) }
-                .map { String(decoding: $0.utf8.dropFirst(name.utf8.count + 1), as: UTF8.self) }
+        let options = lines.drop { $0 != Self.secretsHeading }.prefix { !$0.hasPrefix("[") }
+        // An option file may also have words like `y`, which are in every text.
+        let secrets = options.compactMap { line -> String? in
+            let parts = line.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1)
+                .map { String(decoding: $0, as: UTF8.self) }
+            guard parts.count == 2 else { return nil }
+            return BackupRepository.Name.secrets.contains(parts[0]) || parts[1].count >= 8 ? parts[1] : nil
         }
         return secrets.sorted { $0.count > $1.count }.reduce(text) { $0.replacing($1, with: "<hidden>") }
     }

@@ -1,5 +1,6 @@
 internal import Glibc
-internal import Platform
+package import Platform
+internal import Supervision
 
 /// The script that is Postgres' `archive_command` while the cluster has a repository
 /// (docs/internals/archive.md: Pushing WAL).
@@ -12,22 +13,67 @@ package struct PushScript {
     package init(_ tool: PgBackRest) { self.tool = tool }
 
     private var path: String { tool.directory + "/pgbackrest.sh" }
+    /// With two repositories each has such a script, and the one at `path` calls both.
+    private static let ownName = "own.sh"
+    /// The script makes this file when only the other repository took a segment.
+    private static let skipName = "skipped"
+    /// No repository holds the other up for longer.
+    private static let timeout = "/usr/bin/timeout --foreground --signal=KILL 70 "
     /// Holds the results of the asynchronous mode, which Postgres has yet to ask for.
     private var spool: String { tool.directory + "/archive" }
     private var logFile: String {
-        tool.instance.logFile(of: "archive-push") ?? tool.directory + "/archive-push.log"
+        let name = tool.directory.hasSuffix("-second") ? "archive-push-second" : "archive-push"
+        return tool.instance.logFile(of: name) ?? tool.directory + "/archive-push.log"
     }
 
     package var archiveCommand: String {
         "/bin/sh \(path.shellQuoted.replacing("%", with: "%%")) archive-push %p"
     }
 
+    /// Whether WAL goes to the other repository only, until `resume`.
+    package var isSkipped: Bool { Files.exists("\(tool.directory)/\(Self.skipName)") }
+
+    package func resume() throws(SystemError) {
+        if isSkipped { try Files.removeDurably("\(tool.directory)/\(Self.skipName)") }
+    }
+
+    package func write() throws { try write(to: path, runner: "") }
+
+    /// A segment counts as archived when one repository has it.
+    func write(beside second: PgBackRest) throws {
+        for tool in [tool, second] {
+            try PushScript(tool).write(to: "\(tool.directory)/\(Self.ownName)", runner: Self.timeout)
+        }
+        let (own, skipped) = (Self.ownName, Self.skipName)
+        let text = """
+            # Written by matriarchd. It pushes to two repositories, and skips one that has failed.
+            one=\(tool.directory.shellQuoted) other=\(second.directory.shellQuoted)
+            test -e "$one/\(skipped)" && swap=$one one=$other other=$swap
+            case " $* " in *" archive-push "*) ;; *) exec /bin/sh "$one/\(own)" "$@" ;; esac
+            /bin/sh "$one/\(own)" "$@" &
+            job=$! second=untried
+            test -e "$other/\(skipped)" || { /bin/sh "$other/\(own)" "$@"; second=$?; }
+            wait $job
+            first=$?
+            if test $first = 0; then
+                test $second = 0 || test $second = untried || : >"$other/\(skipped)"
+                exit 0
+            fi
+            test $second = untried && { /bin/sh "$other/\(own)" "$@"; second=$?; }
+            test $second = 0 || exit $first
+            rm -f "$other/\(skipped)"
+            : >"$one/\(skipped)"
+
+            """
+        try Files.replaceIfDifferent(path, text)
+    }
+
     /// While the asynchronous process holds its lock it may be at the same file, so no push is direct.
-    package func write() throws {
+    private func write(to path: String, runner: String) throws {
         try Files.makeDirectory(Files.directory(of: logFile))
         let text = """
             # Written by matriarchd. With other arguments than those of archive_command it is pgBackRest.
-            run() { \(tool.shellWords) "$@"; }
+            run() { \(runner)\(tool.shellWords) "$@"; }
             test $# = 2 || { run "$@"; exit; }
             file=$2 mode=--no-archive-async
             set -- pg_wal/archive_status/*.ready
@@ -75,4 +121,10 @@ package struct PushScript {
 extension PostgresInstance {
     /// Of the cluster's repository, for what needs no stanza.
     var pushScript: PushScript { PushScript(PgBackRest(self, stanza: "")) }
+
+    func endArchiveWorkers() throws {
+        for rank in RepositoryRank.allCases {
+            try PushScript(PgBackRest(self, stanza: "", rank: rank)).endWorkers()
+        }
+    }
 }

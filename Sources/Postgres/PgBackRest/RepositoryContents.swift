@@ -21,6 +21,15 @@ extension PgBackRest {
         return names.sorted()
     }
 
+    /// pgBackRest only warns of an option in its settings file that it does not know.
+    package func checkOptions() throws(BackupError) {
+        let said = try run(["start"], within: Self.briefLimit, withWarnings: true)
+        guard let unknown = said.firstMatch(of: #/configuration file contains [^']*option '([^']*)'/#) else {
+            return
+        }
+        throw BackupError("this pgBackRest takes no option \(unknown.1) in a settings file")
+    }
+
     /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
     private static let leastRelease = [
         14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55],

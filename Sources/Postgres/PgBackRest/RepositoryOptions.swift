@@ -13,10 +13,18 @@ extension BackupRepository {
         public static let passphrase = "repo1-cipher-pass"
 
         package static let ofCipher = [cipher, passphrase]
-        static let secrets = [key, keySecret, passphrase]
+        public static let type = "repo1-type"
+        public static let keyType = "repo1-s3-key-type"
+        /// Those that pgBackRest itself refuses on a command line.
+        package static let secrets = [
+            key, keySecret, passphrase, "repo1-s3-token", "repo1-s3-sse-customer-key", "repo1-azure-account",
+            "repo1-azure-key", "repo1-gcs-key", "repo1-sftp-private-key-passphrase",
+        ]
     }
 
     public var isS3: Bool { location.hasPrefix("s3://") }
+    /// An option may have made the path one on a server.
+    public var isDirectory: Bool { !isS3 && ["posix", "cifs"].contains(self[Name.type] ?? "posix") }
     public var isEncrypted: Bool { self[Name.passphrase] != nil }
 
     public subscript(name: String) -> String? { (options + secrets).first { $0.name == name }?.value }

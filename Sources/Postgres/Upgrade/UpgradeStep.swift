@@ -24,7 +24,7 @@ struct UpgradeStep {
         case .relink(let member): try alone { try relink(from: member) }
         case .install: try alone(install)
         case .tidy: try alone { if try files.record(of: plan) != nil { try files.discard() } }
-        case .tend(let analyzes, let policy): try maintain(analyzes: analyzes, policy)
+        case .tend(let analyzes, let first, let second): try maintain(analyzes: analyzes, first, second)
         }
     }
 
@@ -84,8 +84,9 @@ struct UpgradeStep {
     }
 
     /// The pushes of WAL fail until this is done, and each holds pgBackRest's lock for a moment.
-    private func tellRepository(_ policy: BackupPolicy) throws {
-        let tool = PgBackRest(instance, stanza: policy.repository.stanza)
+    private func tell(_ rank: RepositoryRank, _ policy: BackupPolicy?) throws {
+        guard let policy else { return }
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza, rank: rank)
         let (lockIsHeld, deadline) = (Int32(50), Deadline.after(.seconds(10)))
         while true {
             do throws(BackupError) {
@@ -101,9 +102,11 @@ struct UpgradeStep {
     }
 
     /// A repository that can't be reached does not delay the statistics, and they are gathered once.
-    private func maintain(analyzes: Bool, _ policy: BackupPolicy?) throws {
+    private func maintain(analyzes: Bool, _ first: BackupPolicy?, _ second: BackupPolicy?) throws {
         let repository = Result {
-            if let policy { try tellRepository(policy) }
+            let other = Result { try tell(.second, second) }
+            try tell(.first, first)
+            try other.get()
         }
         if analyzes, context.verified.analyzedUpgrade != plan.id {
             let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []

@@ -4,6 +4,8 @@ import Consensus
 public enum BackupChange: Hashable, Codable, Sendable {
     /// Nil turns backups off, and leaves the repository as it is.
     case policy(BackupPolicy?)
+    /// Nil ends the use of the second repository.
+    case second(repository: BackupRepository?)
     /// `repository` is the location that the result is about. A result about another one is refused.
     case found(BackupRecord, repository: String)
     case verified(BackupVerification, repository: String)
@@ -24,16 +26,36 @@ extension Node {
 
     private func refusal(to change: BackupChange, _ document: ClusterDocument) -> CommandAnswer? {
         switch change {
-        case .policy(nil): return nil
+        case .policy(nil), .second(nil): return nil
         case .policy(let policy?):
-            guard policy.repository.bytes <= BackupPolicy.mostBytes else {
-                return .refused("the repository's settings may take at most \(BackupPolicy.mostBytes) bytes")
+            return refusal(of: policy.repository, as: .first, document) ?? olderAgentRefusal(document)
+        case .second(let repository?):
+            guard document.backup != nil else { return .refused("the cluster has no first repository") }
+            let older = document.members.first { member in
+                member.kind == .data && report(of: member.id).map { $0.report.isProven == nil } == true
             }
-            return olderAgentRefusal(document)
+            if let older {
+                return .refused(
+                    "\(older.id) would not write to a second repository: first bring all members to "
+                        + settings.agentVersion)
+            }
+            return refusal(of: repository, as: .second, document)
         case .found(_, let location), .verified(_, let location):
-            guard location != document.backup?.repository.location else { return nil }
+            guard document.rank(of: location) == nil else { return nil }
             return .refused("\(location) is not the cluster's backup repository any more")
         }
+    }
+
+    private func refusal(
+        of repository: BackupRepository, as rank: RepositoryRank, _ document: ClusterDocument
+    )
+        -> CommandAnswer?
+    {
+        if let known = document.rank(of: repository.location), known != rank {
+            return .refused("\(repository.location) is the \(known.rawValue) repository already")
+        }
+        guard repository.bytes > BackupPolicy.mostBytes else { return nil }
+        return .refused("the repository's settings may take at most \(BackupPolicy.mostBytes) bytes")
     }
 
     /// An alarm is raised when a trouble begins. Its text may change while it lasts.
@@ -42,30 +64,37 @@ extension Node {
         case .policy(nil): record(.backup, .notice, "backups are turned off (asked by command)")
         case .policy(let policy?):
             record(.backup, .notice, "backups go to \(policy.repository.location) (asked by command)")
-        case .found(let found, _):
-            let before = document.backupRecord
+        case .second(let repository):
+            let text = repository.map { "backups also go to \($0.location)" }
+            record(.backup, .notice, "\(text ?? "the second repository is given up") (asked by command)")
+        case .found(let found, let location):
+            let before = document.rank(of: location).flatMap(document.backups)?.record
+            let place = document.backups(.second) == nil ? "" : "\(location): "
             if let newest = found.newest, newest.ended > before?.newest?.ended ?? 0 {
-                record(.backup, .notice, "backup \(newest.label) is complete")
+                record(.backup, .notice, place + "backup \(newest.label) is complete")
             }
             let foreign = found.foreignTimelines?.filter { $0 > document.maximumTimeline } ?? []
-            if !foreign.isEmpty { record(.backup, .warning, BackupRecord.text(ofForeign: foreign)) }
-            if let gap = found.gap, before?.gap == nil { record(.archiveGap, .alarm, gap) }
-            if let why = found.failure, before?.failure == nil { record(.backupFails, .alarm, why) }
-            if let late = found.overdue, before?.overdue == nil { record(.backupOld, .alarm, late) }
-        case .verified(let test, _):
+            if !foreign.isEmpty { record(.backup, .warning, place + BackupRecord.text(ofForeign: foreign)) }
+            if let gap = found.gap, before?.gap == nil { record(.archiveGap, .alarm, place + gap) }
+            if let why = found.failure, before?.failure == nil { record(.backupFails, .alarm, place + why) }
+            if let late = found.overdue, before?.overdue == nil { record(.backupOld, .alarm, place + late) }
+        case .verified(let test, let location):
+            let place = document.backups(.second) == nil ? "" : "\(location): "
             if let why = test.failure {
-                return record(.verifyFails, .alarm, "the restore test on \(test.member) failed: \(why)")
+                return record(
+                    .verifyFails, .alarm, place + "the restore test on \(test.member) failed: \(why)")
             }
             let target = test.target.map { " and replayed WAL to \($0)" } ?? ""
-            record(.backup, .notice, "\(test.member) restored backup \(test.backup ?? "")\(target)")
+            record(.backup, .notice, place + "\(test.member) restored backup \(test.backup ?? "")\(target)")
         }
     }
+}
 
-    func backupStatus(_ document: ClusterDocument) -> BackupStatus? {
-        guard let policy = document.backup else { return nil }
-        var status = BackupStatus(repository: policy.repository.location, schedule: policy.schedule)
-        (status.record, status.verification) = (document.backupRecord, document.backupVerification)
-        return status
+extension Backups {
+    var status: BackupStatus {
+        BackupStatus(
+            repository: policy.repository.location, schedule: policy.schedule, record: record,
+            verification: verification)
     }
 }
 
@@ -78,15 +107,31 @@ extension ClusterDocument {
             if policy?.repository.location != backup?.repository.location {
                 (next.backupRecord, next.backupVerification) = (nil, nil)
             }
-        case .found(var found, _):
+            if policy == nil || backup == nil { next.secondBackups = nil }
+        case .second(let repository):
+            let known =
+                repository?.location == secondBackups?.policy.repository.location ? secondBackups : nil
+            next.secondBackups = repository.map { repository in
+                let policy = BackupPolicy(repository: repository, schedule: BackupSchedule())
+                return Backups(policy: policy, record: known?.record, verification: known?.verification)
+            }
+        case .found(var found, let location):
             (found.gap, found.failure) = (found.gap?.bounded, found.failure?.bounded)
             found.overdue = found.overdue?.bounded
-            next.backupRecord = found
+            if rank(of: location) == .second {
+                next.secondBackups?.record = found
+            } else {
+                next.backupRecord = found
+            }
             let near = found.foreignTimelines?.filter { $0 <= maximumTimeline &+ BackupRecord.longestSkip }
             next.maximumTimeline = max(maximumTimeline, near?.max() ?? 0)
-        case .verified(var test, _):
+        case .verified(var test, let location):
             test.failure = test.failure?.bounded
-            next.backupVerification = test
+            if rank(of: location) == .second {
+                next.secondBackups?.verification = test
+            } else {
+                next.backupVerification = test
+            }
         }
         return next
     }

@@ -88,6 +88,7 @@ extension ClusterDocument {
         configuration.unaliasedAddresses = unaliasedAddresses
         configuration.settings = postgresSettings
         (configuration.backup, configuration.hasPeerOperator) = (backup, hasPeerOperator)
+        configuration.secondBackup = backups(.second)?.policy
         (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)
         (configuration.clusterID, configuration.security) = (clusterID, security)
         configuration.isQuorum = isPrimary && (durability.isQuorum || durability.isJoint)

@@ -145,6 +145,7 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var clusterID = ""
     public var security: Security?
     public var backup: BackupPolicy?
+    public var secondBackup: BackupPolicy?
     public var isTuned = false
     public var hasPeerOperator = false
     /// Applications' transactions are read-only, because a disk is nearly full.

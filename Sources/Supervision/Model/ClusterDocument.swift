@@ -42,6 +42,7 @@ public struct ClusterDocument: RegisterDocument {
         var backup: BackupPolicy?
         var backupRecord: BackupRecord?
         var backupVerification: BackupVerification?
+        var secondBackups: Backups?
         /// Nil while no standby streams from the member that its tag names.
         var cascades: [Cascade]?
         /// Nil while no command waits for its time.
@@ -203,6 +204,11 @@ public struct ClusterDocument: RegisterDocument {
     public var backupVerification: BackupVerification? {
         get { cell[0].backupVerification }
         set { cell[0].backupVerification = newValue }
+    }
+    /// As it is stored; `backups(_:)` has it only beside a first repository.
+    var secondBackups: Backups? {
+        get { cell[0].secondBackups }
+        set { cell[0].secondBackups = newValue }
     }
     var cascades: [Cascade] {
         get { cell[0].cascades ?? [] }

@@ -28,7 +28,8 @@ extension Node {
         report.switchoverTo = document.switchover?.target.name
         report.synchronous = synchronous(document)
         report.security = securityStatus(document)
-        (report.archive, report.backup) = (archiving.news, backupStatus(document))
+        (report.archive, report.backup) = (archiving.news, document.backups(.first)?.status)
+        report.secondBackup = document.backups(.second)?.status
         report.primary = openPrimary?.name
         if isOpen {
             report.writable = writableUntil.map { now < $0 } ?? false

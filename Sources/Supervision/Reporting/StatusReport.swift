@@ -139,6 +139,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var archive: ArchiveNews?
     /// Nil until an operator sets backups up.
     public var backup: BackupStatus?
+    public var secondBackup: BackupStatus?
     /// Switchovers and restarts that wait for their time, the earliest first.
     public var scheduled: [ScheduledCommand]?
     /// Set while applications' writes are refused for lack of disk space.
@@ -158,6 +159,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case pausedMillisecondsLeft = "paused_ms_left"
         case blockages = "blocked_by"
         case readOnly = "read_only"
+        case secondBackup = "second_backup"
         case diskReadOnlyAt = "disk_read_only_at"
         case upgrade
     }
@@ -201,6 +203,7 @@ extension StatusReport {
         try keys.encode(security, forKey: .security)
         try keys.encode(archive, forKey: .archive)
         try keys.encode(backup, forKey: .backup)
+        try keys.encode(secondBackup, forKey: .secondBackup)
         try keys.encode(scheduled ?? [], forKey: .scheduled)
         try keys.encode(readOnly, forKey: .readOnly)
         try keys.encodeIfPresent(diskReadOnlyAt, forKey: .diskReadOnlyAt)
@@ -247,6 +250,13 @@ extension StatusReport.Line {
 }
 
 extension StatusReport {
+    /// Each repository, with the words that tell it from the other in a message.
+    public var repositories: [(prefix: String, backup: BackupStatus)] {
+        [backup, secondBackup].compactMap(\.self).map {
+            (secondBackup == nil ? "" : "\($0.repository): ", $0)
+        }
+    }
+
     /// Primary regions that members are configured with and that differ from the cluster's, with those
     /// members.
     public var wantedRegions: [(region: String, members: [String])] {

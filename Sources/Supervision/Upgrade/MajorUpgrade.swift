@@ -135,5 +135,6 @@ extension ClusterDocument {
         (durability.current, durability.next) = (Durability.SyncSet(holders), nil)
         (relays, cascades) = ([], [])
         (backupRecord, backupVerification) = (nil, nil)
+        secondBackups = secondBackups.map { Backups(policy: $0.policy) }
     }
 }

@@ -99,7 +99,8 @@ extension Rule {
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
             guard node.upgrading.hasMaintained else {
-                return node.upgradeOrder(.tend(analyzes: upgrade.isInForce, node.document?.backup))
+                let (first, second) = (node.document?.backup, node.document?.backups(.second)?.policy)
+                return node.upgradeOrder(.tend(analyzes: upgrade.isInForce, first, second: second))
             }
             let isOver = upgrade.phase == .switched && upgrade.reserve == nil
             return node.advanceUpgrade(to: isOver ? .finished : upgrade.phase) { $0.isTended = true }

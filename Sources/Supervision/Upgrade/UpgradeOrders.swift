@@ -24,7 +24,7 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
         /// Make the old data usable again after `convert`.
         case undo
         /// On the open primary: tell the backup repository of the version, and gather statistics if asked.
-        case tend(analyzes: Bool, BackupPolicy?)
+        case tend(analyzes: Bool, BackupPolicy?, second: BackupPolicy? = nil)
         /// Remove the upgrade's files.
         case tidy
 

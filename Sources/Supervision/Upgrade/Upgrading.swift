@@ -32,7 +32,7 @@ struct Upgrading: Sendable {
         guard plan.id == known?.id else { return }
         switch plan.step {
         case .prepare, .convert, .relink: failure = reason
-        case .tend(let analyzes, _):
+        case .tend(let analyzes, _, _):
             hasMaintained = reason == nil && analyzes == (known?.phase != .rolledBack)
             tendingFailure = reason?.bounded
         case .install, .undo, .tidy: break

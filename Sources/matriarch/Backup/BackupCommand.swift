@@ -8,8 +8,11 @@ struct BackupCommand: Subcommand {
 
     func list() -> ExitCode {
         // Longer than the agent lets a reading of the repository take.
-        conversation.show(CatalogReport.self, silence: .seconds(3600)) {
-            StandardOutput.write(lines: BackupListView(report: $0, now: WallClock.now().seconds).lines)
+        conversation.show(CatalogReports.self, silence: .seconds(3600)) {
+            let views = [$0.first, $0.second].compactMap(\.self).map {
+                BackupListView(report: $0, now: WallClock.now().seconds)
+            }
+            StandardOutput.write(lines: Array(views.map(\.lines).joined(separator: ["", ""])))
         }
     }
 
@@ -25,6 +28,7 @@ struct BackupCommand: Subcommand {
         let code = reply.then { last in
             guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }
             if invocation.wantsJSON { StandardOutput.write(jsonOf: last) }
+            if let label = last.second { conversation.tell("The second repository has it as \(label)") }
             return .done
         }
         guard code == .unreachable, hasBegun else { return code }

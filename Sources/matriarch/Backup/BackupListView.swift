@@ -10,6 +10,7 @@ struct BackupListView {
     private var hasVersions: Bool { report.backups.contains { $0.major != report.major } }
 
     var lines: [String] {
+        if let why = report.unreadable { return ["WARNING: \(report.repository) can't be read: \(why)"] }
         let parts = [["Repository \(report.repository). Times are in UTC."], backups, spans, notes]
         return Array(parts.filter { !$0.isEmpty }.joined(separator: [""]))
     }

@@ -36,7 +36,7 @@ struct RepositoryArguments {
     /// What the flags name, and nothing else.
     func change() throws(Problem) -> RepositoryChange {
         var change = RepositoryChange()
-        change.location = try location()
+        change.location = try location("repository")
         change.options = try endpoint()
         if let region = invocation["s3-region"] {
             guard region.wholeMatch(of: #/[A-Za-z0-9_.-]{1,64}/#) != nil else {
@@ -49,7 +49,10 @@ struct RepositoryArguments {
             change.options.append(Option(Name.uriStyle, style))
         }
         change.certificateAuthority = try authority()
-        change.secrets = try keys(readsEnvironment: change.location?.hasPrefix("s3://") == true)
+        (change.extraOptions, change.extraSecrets) = (try options(), try secretOptions())
+        let extras = (change.extraOptions ?? []) + (change.extraSecrets ?? [])
+        let isS3 = ["repository", "second-repository"].contains { invocation[$0]?.hasPrefix("s3://") == true }
+        change.secrets = try keys(readsEnvironment: isS3 && !extras.contains { $0.name.hasPrefix(Name.key) })
         if let lines = try lines(of: "passphrase-file") {
             guard lines.count == 1 else {
                 throw bad("passphrase-file", "the passphrase must be its only line")
@@ -74,20 +77,28 @@ struct RepositoryArguments {
 
     // MARK: values
 
-    private func location() throws(Problem) -> String? {
-        guard let given = invocation["repository"] else { return nil }
+    func location(_ flag: String) throws(Problem) -> String? {
+        guard let given = invocation[flag] else { return nil }
         guard given.utf8.count <= Self.mostLocationBytes, !given.utf8.contains(where: { $0 < 0x20 }) else {
-            throw wrong("repository", "one line of at most \(Self.mostLocationBytes) bytes")
+            throw wrong(flag, "one line of at most \(Self.mostLocationBytes) bytes")
         }
         let start = given.hasPrefix("s3://") ? "s3://" : "/"
         let parts = given.dropFirst(start.count).split(separator: "/")
         guard given.hasPrefix(start), !parts.isEmpty, !parts.contains("."), !parts.contains(".."),
             parts.last?.last != " "
-        else { throw wrong("repository", "an absolute path such as /mnt/backups, or s3://BUCKET/PREFIX") }
+        else { throw wrong(flag, "an absolute path such as /mnt/backups, or s3://BUCKET/PREFIX") }
         if start != "/", parts[0].wholeMatch(of: #/[A-Za-z0-9][A-Za-z0-9._-]*/#) == nil {
-            throw wrong("repository", "s3://BUCKET/PREFIX; the server and the keys have flags of their own")
+            throw wrong(flag, "s3://BUCKET/PREFIX; the server and the keys have flags of their own")
         }
         return start + parts.joined(separator: "/")
+    }
+
+    private func options() throws(Problem) -> [Option]? {
+        do throws(BackupError) {
+            return try invocation["option"]?.split(separator: "\n").map { text throws(BackupError) in
+                try ExtraOption.read(String(text), isFromFile: false)
+            }
+        } catch { throw Problem(description: "--option: \(error)") }
     }
 
     private func endpoint() throws(Problem) -> [Option] {
@@ -113,6 +124,19 @@ struct RepositoryArguments {
             throw bad(flag, "save it as UTF-8")
         }
         return text.split(whereSeparator: \.isNewline).map(String.init)
+    }
+
+    /// Comments and the headings of a pgbackrest.conf are passed over.
+    private func secretOptions() throws(Problem) -> [Option]? {
+        guard let lines = try lines(of: "option-file") else { return nil }
+        var options: [Option] = []
+        for line in lines where line.prefixMatch(of: #/\s*(#|;|\[|$)/#) == nil {
+            do { options.append(try ExtraOption.read(line, isFromFile: true)) } catch {
+                throw bad("option-file", "option \(options.count + 1): \(error)")
+            }
+        }
+        guard !options.isEmpty else { throw bad("option-file", "it has no line KEY=VALUE") }
+        return options
     }
 
     private static func refusal(toSecret text: String) -> String? {

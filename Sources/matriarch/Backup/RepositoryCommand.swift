@@ -16,13 +16,9 @@ struct RepositoryCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        var arguments = invocation.arguments.filter { ["off", "dry-run", "yes"].contains($0.key) }
+        let calls: [[String: String]]
         do {
-            let request = try request()
-            if !request.isEmpty {
-                if invocation.has("off") { throw Problem(description: "--off: takes no settings beside it") }
-                arguments["repository"] = try JSON.text(of: request)
-            }
+            calls = try self.calls()
         } catch {
             warn("\(error)")
             return (error as? Problem)?.code ?? .refused
@@ -34,15 +30,49 @@ struct RepositoryCommand: Subcommand {
                 "Nothing that is written from now on can be restored, and the agents forget the keys.\n"
             guard Conversation.confirm(question) else { return .refused }
         }
-        let reply = conversation.ask(
-            nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
-        guard let answer = reply.value, let json = reply.json else { return reply.failed() }
-        if invocation.wantsJSON { StandardOutput.write(json: json) }
-        ((answer.settings.map(Self.lines) ?? []) + answer.lines).forEach(conversation.tell)
+        var lines: [String] = []
+        for (index, arguments) in calls.enumerated() {
+            let reply = conversation.ask(
+                nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
+            guard let answer = reply.value, let json = reply.json else {
+                lines.forEach(conversation.tell)
+                return reply.failed()
+            }
+            lines += answer.lines.filter { !lines.contains($0) }
+            guard index == calls.count - 1 else { continue }
+            if invocation.wantsJSON { StandardOutput.write(json: json) }
+            (Self.lines(answer) + lines).forEach(conversation.tell)
+        }
         return .done
     }
 
     // MARK: reading
+
+    /// The arguments for the agent, which changes one repository at a time.
+    private func calls() throws -> [[String: String]] {
+        let common = invocation.arguments.filter { ["off", "dry-run", "yes"].contains($0.key) }
+        var (request, second) = (try request(), invocation["second-repository"])
+        if second != nil, second != "off" {
+            var change = request.repository
+            change.location = try RepositoryArguments(invocation: invocation).location("second-repository")
+            if request.repository.location == nil {
+                request.repository = RepositoryChange()
+            } else if request.repository.location?.hasPrefix("s3://") == true {
+                if second?.hasPrefix("s3://") == false { change = change.withoutS3Flags }
+            } else if second?.hasPrefix("s3://") == true {
+                request.repository = request.repository.withoutS3Flags
+            }
+            second = try JSON.text(of: change)
+        }
+        let payloads = [
+            ("repository", request.isEmpty ? nil : try JSON.text(of: request)), ("second-repository", second),
+        ]
+        let calls = payloads.compactMap { flag, payload in payload.map { common.merging([flag: $0]) { $1 } } }
+        if !calls.isEmpty, invocation.has("off") {
+            throw Problem(description: "--off: takes no settings beside it")
+        }
+        return calls.isEmpty ? [common] : calls
+    }
 
     private func request() throws(Problem) -> RepositoryRequest {
         var request = RepositoryRequest()
@@ -83,23 +113,32 @@ struct RepositoryCommand: Subcommand {
     // MARK: showing
 
     /// Each line begins with the name of its flag.
-    private static func lines(_ settings: RepositoryAnswer.Settings) -> [String] {
-        let schedule = settings.schedule
-        let every = { (seconds: Int64) in seconds == 0 ? "off" : Quantity.text(.seconds(seconds)) }
-        let digits = { (number: Int) in number < 10 ? "0\(number)" : "\(number)" }
-        let rows: [(String, String?)] = [
-            ("repository", "\(settings.repository) (stanza \(settings.stanza))"),
+    private static func lines(_ answer: RepositoryAnswer) -> [String] {
+        let first = answer.settings.map { rows(of: $0, flag: "repository") + rows(of: $0.schedule) } ?? []
+        let second = answer.second.map { rows(of: $0, flag: "second-repository") } ?? []
+        return (first + second).compactMap { name, value in
+            value.map { "  " + TextTable.padded(name, to: second.isEmpty ? 17 : 19) + $0 }
+        }
+    }
+
+    private static func rows(of settings: RepositoryAnswer.Settings, flag: String) -> [(String, String?)] {
+        [
+            (flag, "\(settings.repository) (stanza \(settings.stanza))"),
             ("passphrase", settings.encrypted ? "set" : "none: the repository is not encrypted"),
             ("s3-endpoint", settings.endpoint), ("s3-region", settings.region),
             ("s3-uri-style", settings.uriStyle), ("s3-ca-file", settings.hasOwnAuthority ? "set" : nil),
+        ] + (settings.options ?? []).map { ("option", $0) }
+    }
+
+    private static func rows(of schedule: BackupSchedule) -> [(String, String?)] {
+        let every = { (seconds: Int64) in seconds == 0 ? "off" : Quantity.text(.seconds(seconds)) }
+        let digits = { (number: Int) in number < 10 ? "0\(number)" : "\(number)" }
+        return [
             ("full-every", every(schedule.fullSeconds)), ("diff-every", every(schedule.differentialSeconds)),
             ("verify-every", every(schedule.verifySeconds)),
             ("at", schedule.minuteOfDay.map { "\(digits($0 / 60)):\(digits($0 % 60)) UTC" } ?? "any"),
             ("keep", "\(schedule.retentionDays)d"),
             ("archive-timeout", every(schedule.archiveTimeoutSeconds)),
         ]
-        return rows.compactMap { name, value in
-            value.map { "  " + name + String(repeating: " ", count: 17 - name.count) + $0 }
-        }
     }
 }

@@ -59,8 +59,7 @@ struct RestoreCommand: Subcommand {
         let process = try RestoreProcess(configuration)
         RestoreProcess.catchSignals()
         if let own {
-            let tool = PgBackRest(instance, stanza: own.stanza)
-            return try restore(request, from: own, tool, destination, process)
+            return try restore(request, from: own, own.tool(on: instance), destination, process)
         }
         guard var repository = request.repository else { return }
         // In memory, and only for as long as the restore takes.
@@ -119,7 +118,9 @@ struct RestoreCommand: Subcommand {
 
     private func askAgent() throws -> RestoreSource {
         conversation.tell("asking the primary to archive its newest WAL")
-        let reply = conversation.ask(as: RestoreSource.self, silence: .seconds(90))
+        let reply = conversation.ask(
+            nil, invocation.arguments.filter { $0.key == "from" }, as: RestoreSource.self,
+            silence: .seconds(90))
         guard let source = reply.value else {
             let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
             throw Problem(description: (reply.failure ?? reply.code.meaning) + advice, code: reply.code)

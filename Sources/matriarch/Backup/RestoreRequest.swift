@@ -56,6 +56,9 @@ struct RestoreRequest {
         {
             throw Problem(description: "--\(flag.name): needs --repository")
         }
+        if invocation.has("from"), invocation.has("repository") {
+            throw Problem(description: "--from and --repository exclude each other")
+        }
         repository =
             invocation.has("repository") ? try RepositoryArguments(invocation: invocation).repository() : nil
     }

@@ -19,18 +19,28 @@ final class BackupHandler {
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
-    private let keeper: BackupKeeper
+    private let keepers: [BackupKeeper]
     /// One reading answers all who asked before it began.
     private var listeners: [ControlCall] = []
     private var listing: BackgroundJob?
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
-        keeper = BackupKeeper(node: node, loop: loop)
-        peers.serve(PeerRequests.backup) { [keeper] question, reply in
-            if question == Self.timelines { return keeper.lookForTimelines { reply(nil) } }
-            if question == Self.readAgain { keeper.readAgain() }
-            reply(JSON.read(BackupKeeper.Ticket.self, from: question.utf8).map(keeper.progress))
+        keepers = RepositoryRank.allCases.map { BackupKeeper($0, node: node, loop: loop) }
+        (keepers[0].other, keepers[1].other) = (keepers[1], keepers[0])
+        peers.serve(PeerRequests.backup) { [keepers] question, reply in
+            var looks = keepers.count
+            for keeper in keepers {
+                if question == Self.readAgain { keeper.readAgain() }
+                guard question == Self.timelines else { continue }
+                keeper.lookForTimelines {
+                    looks -= 1
+                    if looks == 0 { reply(nil) }
+                }
+            }
+            guard question != Self.timelines else { return }
+            let ticket = JSON.read(BackupKeeper.Ticket.self, from: question.utf8)
+            reply(ticket.map { keepers[$0.rank == .second ? 1 : 0].progress(of: $0) })
         }
     }
 
@@ -61,20 +71,44 @@ final class BackupHandler {
     }
 
     /// Called after each step of the node, so it must cost next to nothing.
-    func follow() { keeper.follow() }
+    func follow() { for keeper in keepers { keeper.follow() } }
 
     /// The agent is about to exit.
     func stop() {
-        keeper.stop()
+        for keeper in keepers { keeper.stop() }
         listing?.cancel()
     }
 
     // MARK: backup create
 
-    /// Sends the client the progress until the backup has ended. A new primary queues the ticket anew.
+    /// Takes a backup in each repository, also when the other has failed.
     private func create(_ kind: BackupCatalog.Kind, for call: ControlCall) {
         guard node.document?.backup != nil else { return call.fail(.refused, Self.notConfigured) }
-        var ticket = BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind)
+        func conclude(_ first: BackupProgress, _ second: BackupProgress?) {
+            let named = [
+                (second == nil ? "" : " into the first repository", first),
+                (" into the second repository", second),
+            ]
+            let failures = named.compactMap { place, progress in
+                progress?.failure.map { "the backup on \(progress?.member ?? "")\(place) failed: \($0)" }
+            }
+            guard failures.isEmpty else { return call.fail(.refused, failures.joined(separator: "; ")) }
+            var last = first
+            last.second = second?.label
+            call.reply(last)
+        }
+        create(kind, in: .first, for: call) { [self] first in
+            guard node.document?.backups(.second) != nil else { return conclude(first, nil) }
+            create(kind, in: .second, for: call) { conclude(first, $0) }
+        }
+    }
+
+    /// Sends the client the progress until the backup has ended. A new primary queues the ticket anew.
+    private func create(
+        _ kind: BackupCatalog.Kind, in rank: RepositoryRank, for call: ControlCall,
+        _ ended: @escaping (BackupProgress) -> Void
+    ) {
+        var ticket = BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind, rank: rank)
         var deadline = Deadline.after(Self.timeout)
         peers.poll(PeerRequests.backup, within: Self.answerTimeout) { [node] in
             (node.openPrimary, (try? JSON.text(of: ticket)) ?? "")
@@ -82,11 +116,8 @@ final class BackupHandler {
             let progress = answer.flatMap(\.self) ?? BackupProgress(.withoutPrimary)
             if progress.stage != .withoutPrimary { deadline = Deadline.after(Self.timeout) }
             switch progress.stage {
-            case .done: call.reply(progress)
-            case .failed:
-                call.fail(
-                    .refused, "the backup on \(progress.member ?? "") failed: \(progress.failure ?? "")")
-            case _ where node.document?.backup == nil: call.fail(.refused, Self.notConfigured)
+            case .done, .failed: ended(progress)
+            case _ where node.document?.backups(rank) == nil: call.fail(.refused, Self.notConfigured)
             case .withoutPrimary where Deadline.isPast(deadline):
                 call.fail(
                     .tryAgain,
@@ -107,34 +138,53 @@ final class BackupHandler {
         guard listing == nil, !listeners.isEmpty else { return }
         let (calls, status) = (listeners, node.status())
         listeners = []
-        guard let document = node.document, let policy = document.backup, let backup = status.backup else {
+        guard let document = node.document, document.backup != nil else {
             for call in calls { call.fail(.refused, Self.notConfigured) }
             return
         }
         let cluster = BackupCatalog.Cluster(document, archived: status.archive?.upTo)
+        let policies = document.repositories.compactMap { document.backups($0)?.policy }
         let instance = node.configuration.postgresInstance
         let job = BackgroundJob("backup-list", on: loop)
         listing = job
         job.run {
-            try BackupCatalog.read(
-                policy, instance, cluster: cluster, scratchName: "pgbackrest-list", withFormer: true
-            ) { job.isWanted }
-        } then: { [self] result in
-            listing = nil
-            switch result {
-            case .failure(let error): for call in calls { call.fail(.refused, "\(error)") }
-            case .success(let catalog):
-                let report = CatalogReport(
-                    catalog, backup, archive: status.archive, at: WallClock.now().seconds)
-                for call in calls { call.reply(report) }
-                let (found, known) = (catalog.record, backup.record)
-                if found.gap != known?.gap || found.newest != known?.newest
-                    || found.foreignTimelines != known?.foreignTimelines
-                {
-                    peers.ask(node.openPrimary, PeerRequests.backup, Self.readAgain) { _ in }
+            policies.map { policy in
+                Result {
+                    try BackupCatalog.read(
+                        policy, instance, cluster: cluster, scratchName: "pgbackrest-list", withFormer: true
+                    ) { job.isWanted }
                 }
             }
+        } then: { [self] result in
+            listing = nil
+            answer(calls, result.get { [.failure($0)] }, status)
             list()
+        }
+    }
+
+    private func answer(
+        _ calls: [ControlCall], _ results: [Result<BackupCatalog, any Error>], _ status: StatusReport
+    ) {
+        let reports = zip(results, status.repositories.map(\.backup)).map { result, backup in
+            let catalog = (try? result.get()) ?? BackupCatalog()
+            var report = CatalogReport(catalog, backup, archive: status.archive, at: WallClock.now().seconds)
+            let (found, known) = (catalog.record, backup.record)
+            if case .failure(let error) = result {
+                (report.unreadable, report.next) = ("\(error)", nil)
+            } else if found.gap != known?.gap || found.newest != known?.newest
+                || found.foreignTimelines != known?.foreignTimelines
+            {
+                peers.ask(node.openPrimary, PeerRequests.backup, Self.readAgain) { _ in }
+            }
+            return report
+        }
+        let failures = reports.compactMap(\.unreadable)
+        for call in calls {
+            if failures.count == reports.count {
+                call.fail(.refused, failures.joined(separator: "; "))
+            } else {
+                call.reply(CatalogReports(reports[0], second: reports.dropFirst().first))
+            }
         }
     }
 }

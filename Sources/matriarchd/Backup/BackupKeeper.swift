@@ -14,11 +14,14 @@ final class BackupKeeper {
         let kind: BackupCatalog.Kind
         /// A backup for it was broken off, so the one that takes that up will do.
         var isRenewed = false
+        /// Nil means the first.
+        var rank: RepositoryRank?
 
         private enum CodingKeys: String, CodingKey {
             case id
             case kind = "type"
             case isRenewed = "renewed"
+            case rank
         }
     }
 
@@ -44,6 +47,8 @@ final class BackupKeeper {
         var backupFailure: String?
         var readingFailure: String?
         var noteFailure: String?
+        /// Why WAL goes to the other repository only.
+        var pushFailure: String?
         /// When the archive is looked at for foreign timelines next.
         var lookAt: Int64 = 0
         /// Switchovers that wait for a look which begins after they were asked for.
@@ -59,6 +64,9 @@ final class BackupKeeper {
     private let node: any NodeView
     private let loop: EventLoop
 
+    private let rank: RepositoryRank
+    /// The two keepers take turns with their backups.
+    weak var other: BackupKeeper?
     private var primaryState: PrimaryState?
     /// The jobs outlive `primaryState` until their processes are gone, so that no two run at once.
     private var backup: BackgroundJob?
@@ -73,13 +81,20 @@ final class BackupKeeper {
     private var isSubmitting = false
     private var isStopped = false
 
-    init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
+    init(_ rank: RepositoryRank, node: any NodeView, loop: EventLoop) {
+        (self.rank, self.node, self.loop) = (rank, node, loop)
+    }
+
+    private var tool: PgBackRest {
+        let stanza = primaryState?.policy.repository.stanza ?? ""
+        return PgBackRest(node.configuration.postgresInstance, stanza: stanza, rank: rank)
+    }
 
     private static var now: BackupPlanner.Moment { .init(wall: WallClock.now().seconds, steady: seconds) }
     private static var seconds: Int64 { BootClock.now() / 1_000_000_000 }
 
     func follow() {
-        var policy = node.document?.backup
+        var policy = node.document?.backups(rank)?.policy
         if policy != nil, isStopped || node.openPrimary != node.me || node.document?.switchover != nil {
             policy = nil
         }
@@ -153,12 +168,17 @@ final class BackupKeeper {
         {
             read(document, archive, isPastFork: isPastFork)
         }
-        let isRecorded = record(over: document.backupRecord)
+        let isRecorded = record(over: document.backups(rank)?.record)
         if primaryState?.lookAt ?? .max <= Self.seconds { look() }
-        pushNote(of: document)
-        if backup == nil, primaryState?.attempt == nil { startBackup(mayPlan: archive != nil) }
+        let isSkipped = PushScript(tool).isSkipped
+        pushNote(of: document, isSkipped: isSkipped)
+        if backup == nil, primaryState?.attempt == nil, other?.isCopying != true {
+            startBackup(mayPlan: archive != nil && !isSkipped)
+        }
         wake(in: isRecorded && (isPastFork || archive?.failure != nil) ? 5 : 1)
     }
+
+    private var isCopying: Bool { backup != nil && primaryState?.pushFailure == nil }
 
     private func isPastFork(_ archive: ArchiveNews?, _ document: ClusterDocument) -> Bool {
         guard let upTo = archive?.upTo, let own = document.activeLineages.first, upTo.timeline == own.timeline
@@ -175,8 +195,12 @@ final class BackupKeeper {
         // A gap on a former timeline can't be told from WAL that is still on its way.
         if !primaryState.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
         // The document cuts a longer text, and the two would differ for ever.
+        let failures = [
+            primaryState.pushFailure, primaryState.backupFailure, primaryState.readingFailure,
+            primaryState.noteFailure,
+        ]
         record.failure =
-            (primaryState.backupFailure ?? primaryState.readingFailure ?? primaryState.noteFailure).map {
+            failures.compactMap(\.self).first.map {
                 String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
             }
         record.overdue = primaryState.policy.schedule.overdue(record, at: WallClock.now().seconds)
@@ -203,13 +227,12 @@ final class BackupKeeper {
     }
 
     private func look() {
-        guard looking == nil, let policy = primaryState?.policy, let archive = primaryState?.catalog?.archive,
+        guard looking == nil, let archive = primaryState?.catalog?.archive,
             let waiting = primaryState?.awaitingLook
         else { return }
         primaryState?.awaitingLook = []
         primaryState?.lookAt = Self.seconds + Self.lookInterval
-        let tool = PgBackRest(node.configuration.postgresInstance, stanza: policy.repository.stanza)
-        let job = BackgroundJob("backup-timelines", on: loop)
+        let (tool, job) = (tool, BackgroundJob("backup-timelines", on: loop))
         looking = job
         job.run {
             try BackupCatalog.timelines(in: archive, tool) { job.isWanted }
@@ -229,30 +252,38 @@ final class BackupKeeper {
             guard all != known else { return }
             // The switchover must not overtake this record, so it does not wait for an earlier one.
             isSubmitting = false
-            _ = record(over: document.backupRecord)
+            _ = record(over: document.backups(rank)?.record)
         }
     }
 
-    private func pushNote(of document: ClusterDocument) {
-        guard noting == nil, let primaryState, let catalog = primaryState.catalog, catalog.archive != nil,
+    /// - Parameter isSkipped: the repository gets no WAL. A note that arrives shows that it works again.
+    private func pushNote(of document: ClusterDocument, isSkipped: Bool) {
+        if !isSkipped { primaryState?.pushFailure = nil }
+        guard noting == nil, let primaryState, primaryState.catalog?.archive != nil || isSkipped,
             primaryState.noteAt <= Self.seconds
         else { return }
-        let note = RepositoryNote(document, after: catalog.note)
-        guard note != catalog.note else {
+        let note = RepositoryNote(document, after: primaryState.catalog?.note)
+        guard note != primaryState.catalog?.note || isSkipped else {
             self.primaryState?.noteFailure = nil
             return
         }
-        let tool = PgBackRest(
-            node.configuration.postgresInstance, stanza: primaryState.policy.repository.stanza)
-        let job = BackgroundJob("backup-note", on: loop)
+        let (tool, job) = (tool, BackgroundJob("backup-note", on: loop))
         noting = job
         job.run {
             try note.push(by: tool) { job.isWanted }
+            if isSkipped { try PushScript(tool).resume() }
         } then: { [self] result in
             noting = nil
             guard job.isWanted else { return }
             switch result {
-            case .success: self.primaryState?.catalog?.note = note
+            case .success:
+                self.primaryState?.catalog?.note = note
+                guard isSkipped else { return }
+                // The gap is found, and the backup that ends it waits for no former failure.
+                self.primaryState?.planner.forgetPause()
+                readAgain()
+            case .failure(let error) where isSkipped:
+                self.primaryState?.pushFailure = "WAL goes to the other repository only: \(error)"
             case .failure(let error):
                 self.primaryState?.noteFailure = "the access rules can't be saved in the repository: \(error)"
                 self.primaryState?.noteAt = Self.seconds + Self.lookInterval
@@ -267,12 +298,13 @@ final class BackupKeeper {
         let archived = archive?.upTo ?? Position(timeline: document.primary?.timeline ?? 1, lsn: .zero)
         let cluster = BackupCatalog.Cluster(document, archived: archived)
         let (instance, began) = (node.configuration.postgresInstance, Self.seconds)
+        let scratch = "pgbackrest-catalog-\(rank.rawValue)"
         primaryState?.readAt = nil
         primaryState?.wasPastFork = isPastFork
         let job = BackgroundJob("backup-catalog", on: loop)
         reading = job
         job.run {
-            try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: "pgbackrest-catalog") {
+            try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: scratch) {
                 job.isWanted
             }
         } then: { [weak self] result in
@@ -329,13 +361,14 @@ final class BackupKeeper {
         guard let kind = primaryState.attempt?.due.kind else { return }
         self.primaryState = primaryState
         Log.notice("a backup begins", [("type", kind.rawValue), ("reason", reason)])
-        let run = BackupRun(primaryState.policy, node.configuration.postgresInstance)
+        let run = BackupRun(primaryState.policy, node.configuration.postgresInstance, rank: rank)
         let job = BackgroundJob("backup", on: loop)
         (backup, backupProgress) = (job, Published(BackupProgress(.starting)))
         job.run { [backupProgress] in
             try run.take(kind, isWanted: { job.isWanted }, onProgress: { backupProgress.value = $0 })
         } then: { [weak self] result in
             self?.backup = nil
+            self?.other?.wake(in: 0)
             if job.isWanted { self?.backupEnded(result) }
             self?.wake(in: 0)
         }

@@ -15,12 +15,21 @@ final class RepositoryHandler {
         let call: ControlCall
         let present: BackupPolicy?
         let wanted: BackupPolicy?
+        var rank = RepositoryRank.first
+        /// The policy of the repository that is not changed.
+        var other: BackupPolicy?
         var lines: [String] = []
         /// The members whose Postgres runs with `archive_mode` off.
         var toRestart: [String] = []
 
         func has(_ flag: String) -> Bool { call.arguments[flag] != nil }
-        func end(_ line: String) { call.reply(RepositoryAnswer(wanted, lines: lines + [line])) }
+        var command: BackupChange {
+            rank == .first ? .policy(wanted) : .second(repository: wanted?.repository)
+        }
+        func end(_ line: String) {
+            let (first, second) = rank == .first ? (wanted, wanted == nil ? nil : other) : (other, wanted)
+            call.reply(RepositoryAnswer(first, second: second, lines: lines + [line]))
+        }
     }
 
     private let node: any NodeView
@@ -36,11 +45,12 @@ final class RepositoryHandler {
         guard let document = node.document else {
             return call.fail(.tryAgain, "this node is in no cluster yet")
         }
-        let present = document.backup
+        if let payload = call.arguments["second-repository"] { return takeSecond(call, payload, document) }
+        let (present, second) = (document.backup, document.backups(.second)?.policy)
         if call.arguments["off"] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
         guard let payload = call.arguments["repository"] else {
             let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
-            return call.reply(RepositoryAnswer(present, lines: present == nil ? [hint] : []))
+            return call.reply(RepositoryAnswer(present, second: second, lines: present == nil ? [hint] : []))
         }
         guard let asked = JSON.read(RepositoryRequest.self, from: payload.utf8) else {
             return call.fail(.usage, "the request is not understood; are agent and command of one version?")
@@ -49,10 +59,34 @@ final class RepositoryHandler {
         do { wanted = try asked.applied(to: present, cluster: document.clusterName) } catch {
             return call.fail(.usage, error.description)
         }
-        let change = Change(call: call, present: present, wanted: wanted)
+        let change = Change(call: call, present: present, wanted: wanted, other: second)
         guard asked.repository.isEmpty else { return look(change, RepositoryTrial(wanted)) }
         if change.has("dry-run") { return change.end("The schedule would be changed") }
         commit(change) { change.end("The schedule is changed") }
+    }
+
+    /// - Parameter payload: `off`, or a `RepositoryChange`.
+    private func takeSecond(_ call: ControlCall, _ payload: String, _ document: ClusterDocument) {
+        let present = document.backups(.second)?.policy
+        guard let asked = JSON.read(RepositoryChange.self, from: payload.utf8) else {
+            guard payload == "off" else { return call.fail(.usage, "the request is not understood") }
+            let change = Change(
+                call: call, present: present, wanted: nil, rank: .second, other: document.backup)
+            guard let location = present?.repository.location else {
+                return change.end("There is no second repository")
+            }
+            if change.has("dry-run") { return change.end("Nothing more would go to \(location)") }
+            return commit(change) { change.end("Nothing more goes to \(location), which stays as it is") }
+        }
+        guard document.backup != nil || call.arguments["dry-run"] != nil else {
+            return call.fail(.refused, "the cluster has no first repository: give --repository too")
+        }
+        do {
+            let wanted = try asked.appliedAsSecond(in: document)
+            let change = Change(
+                call: call, present: present, wanted: wanted, rank: .second, other: document.backup)
+            look(change, RepositoryTrial(wanted, as: .second))
+        } catch { call.fail(.usage, error.description) }
     }
 
     private func turnOff(_ change: Change) {
@@ -70,6 +104,9 @@ final class RepositoryHandler {
     private func look(_ change: Change, _ trial: RepositoryTrial) {
         guard let primary = node.openPrimary else {
             return change.call.fail(.tryAgain, "the cluster has no primary to test the repository")
+        }
+        guard change.other?.repository.location != trial.policy.repository.location else {
+            return refuse(change, (.refused, "it is the other repository already"))
         }
         var change = change
         let holders = node.dataMembers
@@ -140,11 +177,12 @@ final class RepositoryHandler {
     /// Asks the leader until this node's committed document has the policy. A new leader may have lost it.
     private func commit(_ change: Change, until end: Int64? = nil, _ done: @escaping () -> Void) {
         let end = end ?? Deadline.after(Self.commitTimeout)
-        if node.document?.backup == change.wanted { return done() }
-        guard node.document?.backup == change.present else {
+        let committed = node.document?.backups(change.rank)?.policy
+        if committed == change.wanted { return done() }
+        guard committed == change.present else {
             return change.call.fail(.tryAgain, "another command has changed the backup settings meanwhile")
         }
-        node.request(.backup(.policy(change.wanted))) { [self] answer in
+        node.request(.backup(change.command)) { [self] answer in
             guard answer.verdict != .refused else { return change.call.conclude(answer) }
             guard BootClock.now() < end else {
                 let reason =

@@ -29,7 +29,10 @@ final class RestoreHandler {
     }
 
     func take(_ call: ControlCall) {
-        prepare { source in
+        guard let rank = rank(for: call, otherwise: node.document?.soundestRepository ?? .first) else {
+            return
+        }
+        prepare(rank) { source in
             guard let source else { return call.fail(.refused, Self.noBackups) }
             call.reply(source)
         }
@@ -37,15 +40,28 @@ final class RestoreHandler {
 
     static let noBackups = "the cluster has no backups: set them up with matriarch backup configure"
 
-    /// - Parameter done: gets nil when the cluster has no repository.
-    func prepare(_ done: @escaping (RestoreSource?) -> Void) {
+    /// The repository of `--from`; nil when the call is refused.
+    func rank(for call: ControlCall, otherwise usual: RepositoryRank) -> RepositoryRank? {
+        guard let word = call.arguments["from"] else { return usual }
+        guard let rank = RepositoryRank(rawValue: word) else {
+            call.fail(.usage, "--from must be first or second, not '\(word)'")
+            return nil
+        }
+        guard rank == .second, node.document?.backups(rank) == nil else { return rank }
+        call.fail(.refused, "the cluster has no second repository: see `matriarch backup configure --help`")
+        return nil
+    }
+
+    /// - Parameter done: gets nil when the cluster has no such repository.
+    func prepare(_ rank: RepositoryRank, _ done: @escaping (RestoreSource?) -> Void) {
         guard node.document?.backup != nil else { return done(nil) }
         askPrimary { [node] answer in
-            guard let document = node.document, let repository = document.backup?.repository else {
+            guard let document = node.document, let repository = document.backups(rank)?.policy.repository
+            else {
                 return done(nil)
             }
             var source = RestoreSource(repository, of: document)
-            (source.mark, source.whyNoMark) = (answer.mark, answer.refusal)
+            (source.rank, source.mark, source.whyNoMark) = (rank, answer.mark, answer.refusal)
             done(source)
         }
     }

@@ -13,6 +13,9 @@ final class VerifyHandler {
     /// The rest after a scheduled test, during which its result reaches the document.
     private static let rest = Duration.seconds(60)
 
+    /// A ticket for the second repository begins with it.
+    private static let secondMark = "second "
+
     private let node: any NodeView
     private let loop: EventLoop
     private let peers: PeerQuestions
@@ -33,6 +36,7 @@ final class VerifyHandler {
         guard let document = node.document, document.backup != nil else {
             return call.fail(.refused, RestoreHandler.noBackups)
         }
+        guard let rank = restorer.rank(for: call, otherwise: .first) else { return }
         var members = candidates()
         if let name = call.arguments["node"] {
             let able = document.members.filter { $0.kind != .witness }.map(\.id)
@@ -42,7 +46,7 @@ final class VerifyHandler {
             }
             members = [MemberID(name)]
         }
-        test(on: members, tell: { call.send($0) }) { news in
+        test(rank, on: members, tell: { call.send($0) }) { news in
             guard let refusal = news.refusal else { return call.reply(news) }
             call.fail(news.isLasting ? .refused : .tryAgain, refusal)
         }
@@ -51,10 +55,9 @@ final class VerifyHandler {
     /// Called after each step of the node, so it must cost next to nothing.
     func follow() {
         if let job, job.isRunning { job.callOffIfOutdated() }
-        guard let document = node.document, let policy = document.backup,
-            let due = policy.schedule.verificationDue(
-                after: document.backupVerification, document.backupRecord),
-            WallClock.now().seconds >= due, BootClock.now() >= restsUntil, node.openPrimary == node.me
+        guard let document = node.document, document.backup != nil, BootClock.now() >= restsUntil,
+            let rank = RepositoryRank.allCases.first(where: { document.backups($0).map(Self.isDue) == true }),
+            let policy = document.backups(rank)?.policy, node.openPrimary == node.me
         else { return }
         restsUntil = .max
         let rest = min(Self.rest, .seconds(policy.schedule.verifySeconds))
@@ -69,7 +72,12 @@ final class VerifyHandler {
             node.request(.backup(.verified(result, repository: policy.repository.location))) { _ in }
         }
         // Not within the node's step.
-        loop.after(.zero) { [self] in test(on: candidates(), tell: { _ in }, done) }
+        loop.after(.zero) { [self] in test(rank, on: candidates(), tell: { _ in }, done) }
+    }
+
+    private static func isDue(_ backups: Backups) -> Bool {
+        let due = backups.policy.schedule.verificationDue(after: backups.verification, backups.record)
+        return due.map { WallClock.now().seconds >= $0 } ?? false
     }
 
     /// The agent is about to exit. The test's processes end with it, and the next agent removes the files.
@@ -91,7 +99,8 @@ final class VerifyHandler {
     ///
     /// - Parameter done: gets the result, or the refusals of all members as one.
     private func test(
-        on members: [MemberID], after refusals: [VerifyNews] = [], tell: @escaping (VerifyNews) -> Void,
+        _ rank: RepositoryRank, on members: [MemberID], after refusals: [VerifyNews] = [],
+        tell: @escaping (VerifyNews) -> Void,
         _ done: @escaping (VerifyNews) -> Void
     ) {
         guard let member = members.first else {
@@ -101,7 +110,7 @@ final class VerifyHandler {
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
             return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }
-        let ticket = SecureRandom.key()
+        let ticket = (rank == .second ? Self.secondMark : "") + SecureRandom.key()
         peers.poll(PeerRequests.verify, next: { (member, ticket) }) { [self] answer, silences in
             var news = answer ?? VerifyNews(member: member.name)
             if news.result != nil {
@@ -111,7 +120,7 @@ final class VerifyHandler {
             if silences >= Self.mostSilences { news.refusal = "its agent does not answer" }
             tell(news)
             guard news.refusal != nil else { return Self.pollInterval }
-            test(on: Array(members.dropFirst()), after: refusals + [news], tell: tell, done)
+            test(rank, on: Array(members.dropFirst()), after: refusals + [news], tell: tell, done)
             return nil
         }
     }
@@ -121,13 +130,16 @@ final class VerifyHandler {
     /// A new ticket begins a test, or joins the one that runs.
     private func work(on ticket: String) -> VerifyNews {
         if isCleaning { return VerifyNews(member: node.me.name) }
+        let rank: RepositoryRank = ticket.hasPrefix(Self.secondMark) ? .second : .first
         if let job, job.isRunning || job.tickets.contains(ticket) {
+            // The test of the other repository ends first.
+            guard job.rank == rank else { return VerifyNews(member: node.me.name) }
             job.tickets.insert(ticket)
             return job.news
         }
-        let new = VerifyJob(node: node, loop: loop)
+        let new = VerifyJob(rank, node: node, loop: loop)
         (new.tickets, job) = ([ticket], new)
-        restorer.prepare(new.start)
+        restorer.prepare(rank, new.start)
         return new.news
     }
 

@@ -9,15 +9,17 @@ final class VerifyJob {
     private let loop: EventLoop
     private let job: BackgroundJob
     private let progress = Published<RestoreProgress?>(nil)
+    let rank: RepositoryRank
     private let repository: String?
     private let wasPrimary: Bool
     private var outcome: VerifyNews?
     /// The tickets of the requests for this test.
     var tickets: Set<String> = []
 
-    init(node: any NodeView, loop: EventLoop) {
+    init(_ rank: RepositoryRank, node: any NodeView, loop: EventLoop) {
+        self.rank = rank
         (self.node, self.loop, job) = (node, loop, BackgroundJob("verify", on: loop))
-        repository = node.document?.backup?.repository.location
+        repository = node.document?.backups(rank)?.policy.repository.location
         wasPrimary = node.document?.primaryMember == node.me
     }
 
@@ -47,7 +49,7 @@ final class VerifyJob {
     /// A member that is promoted needs its disk and its cores for clients.
     func callOffIfOutdated() {
         let isPromoted = !wasPrimary && node.document?.primaryMember == node.me
-        if isPromoted || node.document?.backup?.repository.location != repository { callOff() }
+        if isPromoted || node.document?.backups(rank)?.policy.repository.location != repository { callOff() }
     }
 
     func callOff() { job.cancel() }

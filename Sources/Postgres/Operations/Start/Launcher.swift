@@ -86,7 +86,7 @@ struct Launcher {
 
     /// Removes what a rewind left, and moves the WAL to `wal_directory`.
     private func settleFiles() throws {
-        try instance.pushScript.endWorkers()
+        try instance.endArchiveWorkers()
         if let message = try WALStorage(instance: instance).settle() { context.note(message) }
         try RewindTarget(instance: instance).remove()
     }

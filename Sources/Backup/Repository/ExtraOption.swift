@@ -1,0 +1,59 @@
+public import Postgres
+public import Supervision
+
+/// The options of pgBackRest that an operator passes on with `--option` and `--option-file`.
+public enum ExtraOption {
+    private typealias Name = BackupRepository.Name
+
+    /// Beginnings of names, and why each is refused.
+    private static let refusals: [([String], String)] = [
+        (["repo1-path", "repo1-s3-bucket"], "the place is set by --repository"),
+        (["repo1-cipher"], "encryption is set by --passphrase-file"),
+        (["repo1-retention", "expire-"], "what is kept is set by --keep"),
+        (["repo1-s3-endpoint"], "it is set by --s3-endpoint"),
+        (
+            ["repo1-host", "repo1-local", "tls-server", "backup-standby"],
+            "each member uses the repository itself"
+        ),
+        (["archive-"], "the agents rely on how WAL is archived, and none may be dropped"),
+        (["exclude", "db-include", "db-exclude", "online", "dry-run"], "a backup must be whole"),
+        (
+            [
+                "delta", "force", "link-", "tablespace-map", "recovery-option", "target", "type", "set",
+                "repo1-target-time", "resume", "stop-auto",
+            ], "the agents choose that for each backup and restore"
+        ),
+        (
+            [
+                "pg", "db-path", "db-port", "stanza", "config", "cmd", "lock-path", "spool-path", "log-",
+                "output", "verbose",
+            ],
+            "the agents set it"
+        ),
+    ]
+
+    /// Reads `KEY=VALUE`. An empty value takes the option away.
+    ///
+    /// - Throws: without quoting the value.
+    public static func read(_ text: String, isFromFile: Bool) throws(BackupError) -> BackupRepository.Option {
+        guard let pair = text.wholeMatch(of: #/\s*(?:--)?([a-z][a-z0-9-]{0,63})\s*=\s*(.*?)\s*/#),
+            !text.utf8.contains(where: { $0 < UInt8(ascii: " ") && $0 != UInt8(ascii: "\t") })
+        else { throw BackupError("must be KEY=VALUE, such as compress-type=lz4") }
+        // Each repository has a settings file of its own, in which it is the first.
+        let (name, value) = (String(pair.1.replacing(#/^repo[12]?-/#, with: "repo1-")), String(pair.2))
+        if name.hasPrefix("repo"), !name.hasPrefix("repo1-") {
+            throw BackupError("\(pair.1): there are two repositories at most; see --second-repository")
+        }
+        if let refusal = refusals.first(where: { $0.0.contains(where: name.hasPrefix) }) {
+            throw BackupError("\(pair.1) can't be set: \(refusal.1)")
+        }
+        if name == Name.type, value == "s3" {
+            throw BackupError("\(pair.1)=s3: write --repository s3://BUCKET/PREFIX")
+        }
+        if !isFromFile, !value.isEmpty, Name.secrets.contains(name) {
+            throw BackupError(
+                "\(pair.1) is a secret, and every user can read a command line: use --option-file")
+        }
+        return BackupRepository.Option(name, value)
+    }
+}
