@@ -40,6 +40,7 @@ public struct Configuration: Hashable, Sendable {
     public var tuningMemory: UInt64?
     /// Nil: the program is searched for.
     public var pgbackrestProgram: String?
+    public var cloneFrom = CloneOrigin.auto
     public var stateDirectory = "/var/lib/matriarch/state"
     public var runtimeDirectory = Configuration.usualRuntimeDirectory
     private static let usualRuntimeDirectory = "/run/matriarch"
@@ -152,6 +153,10 @@ public enum TuningMode: String, Hashable, CaseIterable, Sendable {
 
 public enum SessionMode: String, Hashable, CaseIterable, Sendable {
     case close, keep
+}
+
+public enum CloneOrigin: String, Hashable, CaseIterable, Sendable {
+    case auto, member, repository
 }
 
 public enum CertificateUse: String, Hashable, CaseIterable, Sendable {

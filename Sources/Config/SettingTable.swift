@@ -162,6 +162,13 @@ extension Setting {
                 later, has no vote, and implies nofailover, nosync and noloadbalance.
                 """),
         Setting(
+            "clone_from", \.cloneFrom, .choice, in: .node, change: .reload,
+            help: """
+                Where this node gets its data. 'repository': from the newest backup, and from a member if \
+                that fails. 'auto': the same for 1 GB or more, unless the backup is overdue. With both, a \
+                standby fetches WAL there that the primary has removed. 'member': the repository is not used.
+                """),
+        Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .restart,
             help: """
                 The data directory of Postgres (PGDATA). When it is empty, the agent fills it: by initdb on \

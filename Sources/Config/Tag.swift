@@ -1,3 +1,5 @@
+internal import Consensus
+
 /// The words of `tags`.
 enum Tag {
     /// Words that stand alone.
@@ -6,7 +8,7 @@ enum Tag {
     static let withValue = ["replicatefrom", "priority", "delay"]
 
     static let allowed =
-        "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, delay=DURATION, key=value"
+        "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, delay=1h, key=value"
 
     /// Patroni's name for `priority`.
     private static let patroniPriority = "failover_priority"
@@ -53,7 +55,7 @@ enum Tag {
         }
         guard !name.isEmpty, !value.isEmpty else { throw .bad("has the tag '\(tag)'; write key=value") }
         // Postgres counts the delay in milliseconds, in 32 bits.
-        if name == "delay", delay(in: [tag]).map((.seconds(1) ... .seconds(24 * 86400)).contains) != true {
+        if name == "delay", !(1000...24 * 86_400_000).contains(delay(in: [tag])?.milliseconds ?? 0) {
             throw .bad("has the tag '\(tag)'; the delay is a duration such as 1h, from 1s to 24d")
         }
         if name == "priority", Int(value).map({ (0...1000).contains($0) }) != true {

@@ -91,7 +91,13 @@ public enum Files {
 
     /// Flushes a directory's entries: creations, renames and removals in it.
     public static func syncDirectory(_ path: String) throws(SystemError) {
-        let fd = try system("open", path) { open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) }
+        try sync(path, flags: O_DIRECTORY)
+    }
+
+    public static func syncFile(_ path: String) throws(SystemError) { try sync(path, flags: 0) }
+
+    private static func sync(_ path: String, flags: Int32) throws(SystemError) {
+        let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC | flags) }
         defer { close(fd) }
         try system("fsync", path) { fsync(fd) }
     }

@@ -380,7 +380,7 @@ public struct Node: Sendable {
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
-            .upgrade:
+            .upgrade, .fetchWAL:
             break
         }
         // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
@@ -428,7 +428,7 @@ public struct Node: Sendable {
             space.full.answered(fits: outcome.fitsClone == true, at: now)
         case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
         case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
-        case .initialize: break
+        case .initialize, .fetchWAL: break
         }
     }
 

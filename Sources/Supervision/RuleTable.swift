@@ -53,7 +53,7 @@ extension Rule {
         awaitStandby, closeGate, stopBeforeFork, awaitDelay, awaitSettled, awaitPrimaryWord, markRewinding,
         diverged,
         // A standby follows the primary.
-        aheadOfPrimary, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
+        aheadOfPrimary, fetchWAL, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
         configureStandby, tendSlots, fetchSlots, loadSlots, standby,
     ]
 }

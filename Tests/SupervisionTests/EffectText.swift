@@ -104,6 +104,7 @@ enum EffectText {
             "make room on \(plan.path)" + (plan.checkpoints ? ", checkpoint" : "")
                 + (plan.onlyWriter.map { ", only \($0) writes" } ?? "")
         case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
+        case .fetchWAL(let plan): "fetch WAL from \(plan.end) to \(plan.oldest)"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"

@@ -140,6 +140,7 @@ enum Describe {
         case .configure(let configuration): "configure, synchronous \(configuration.synchronousStandbys)"
         case .tendSlots: "tend slots"
         case .fetchSlots: "fetch slots"
+        case .fetchWAL: "fetch WAL"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"
         case .upgrade(let plan): "\(order.name) of upgrade \(plan.id)"

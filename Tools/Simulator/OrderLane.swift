@@ -85,7 +85,7 @@ final class OrderLane {
         case .configure(let configuration): configure(configuration, done)
         case .checkpoint: checkpoint(done)
         case .upgrade(let plan): upgrade(plan, job, done)
-        case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
+        case .fetchSlots, .makeRoom, .fetchWAL: after(.milliseconds(2)) { done(.done) }
         case .tendSlots(let care):
             after(.milliseconds(2)) { [self] in
                 postgres.maintain(care.archiveHold)

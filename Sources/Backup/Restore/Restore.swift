@@ -120,7 +120,7 @@ public struct Restore {
         onProgress(RestoreProgress(phase: .copying, bytes: 0, totalBytes: total))
         do {
             try tool.run(arguments, within: nil, isWanted: isWanted) { line in
-                guard let share = Self.share(in: line) else { return }
+                guard let share = PgBackRest.restoredShare(in: line) else { return }
                 let bytes = UInt64(Double(total) * share)
                 onProgress(RestoreProgress(phase: .copying, bytes: bytes, totalBytes: total))
             }
@@ -129,17 +129,6 @@ public struct Restore {
             try Files.move("\(lower)/\(name)", to: instance.data(name))
         }
         try Files.syncDirectory(instance.dataDirectory)
-    }
-
-    /// Reads `DETAIL: restore file base/5/2615 (8KB, 32.97%) checksum 0508…`.
-    private static func share(in line: String) -> Double? {
-        let bytes = line.utf8
-        guard let end = bytes.lastIndex(of: UInt8(ascii: "%")),
-            let start = bytes[..<end].lastIndex(of: UInt8(ascii: " ")),
-            let percent = Double(String(decoding: bytes[start..<end].dropFirst(), as: UTF8.self)),
-            (0...100).contains(percent)
-        else { return nil }
-        return percent / 100
     }
 
     /// Removes what a restore wrote, however it ended. The directory itself stays.

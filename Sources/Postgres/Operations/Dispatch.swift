@@ -43,6 +43,7 @@ extension OperationContext {
         case .clone(let plan):
             try verified.cloneFiles.withLock { _ in try Clone(plan: plan, context: self).run() }
         case .rewind(let plan): try Rewind(plan: plan, context: self).run()
+        case .fetchWAL(let plan): try FetchWAL(plan: plan, context: self).run()
         case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
         case .tendSlots(let care):
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)

@@ -38,6 +38,9 @@ struct SourcePassword {
         case .fetchSlots(var plan):
             plan.source = settled(plan.source)
             return .fetchSlots(plan)
+        case .fetchWAL(var plan):
+            plan.source = settled(plan.source)
+            return .fetchWAL(plan)
         case .makeRoom(var plan):
             plan.source = plan.source.map { settled($0) }
             return .makeRoom(plan)

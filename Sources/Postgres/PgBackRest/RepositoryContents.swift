@@ -21,6 +21,17 @@ extension PgBackRest {
         return names.sorted()
     }
 
+    /// Reads `DETAIL: restore file base/5/2615 (8KB, 32.97%) checksum 0508…`.
+    package static func restoredShare(in line: String) -> Double? {
+        let bytes = line.utf8
+        guard let end = bytes.lastIndex(of: UInt8(ascii: "%")),
+            let start = bytes[..<end].lastIndex(of: UInt8(ascii: " ")),
+            let percent = Double(String(decoding: bytes[start..<end].dropFirst(), as: UTF8.self)),
+            (0...100).contains(percent)
+        else { return nil }
+        return percent / 100
+    }
+
     /// pgBackRest only warns of an option in its settings file that it does not know.
     package func checkOptions() throws(BackupError) {
         let said = try run(["start"], within: Self.briefLimit, withWarnings: true)

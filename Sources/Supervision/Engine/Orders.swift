@@ -24,14 +24,16 @@ extension Node {
     mutating func recordStart(of order: PostgresOrder) {
         func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
         switch order {
-        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom: return
+        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL: return
         case .fetchSlots(let plan):
             let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
             record(.fetchSlots, .notice, "\(me) copies \(what), to load them when Postgres restarts")
         case .promote(let plan):
             record(.promote, .notice, "promoting \(me) on timeline \(plan.timeline)")
         case .follow(let upstream): record(.follow, .info, "\(me) follows \(upstream.member)")
-        case .clone(let plan): record(.clone, .notice, "\(me) is being cloned from \(plan.source.member)")
+        case .clone(let plan):
+            let other = plan.backup == nil ? "" : " or the backup repository"
+            record(.clone, .notice, "\(me) is being cloned from \(plan.source.member)\(other)")
         case .rewind(let plan):
             record(.rewind, .notice, "\(me) is being rewound to \(plan.source.member)'s timeline")
         case .stop:

@@ -24,6 +24,10 @@ public struct NodeSettings: Hashable, Sendable {
     /// Whether one member of each other region streams from the primary, and the rest of that region from
     /// that member.
     public var cascadesByRegion = true
+    /// Whether clones and removed WAL may come from the backup repository.
+    public var usesRepository = true
+    /// A clone comes from there however small it is.
+    public var prefersRepository = false
     /// Used only to bootstrap a cluster. Afterwards the document's credentials apply.
     public var credentials: Credentials
     public var agentVersion: String

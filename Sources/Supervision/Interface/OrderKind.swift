@@ -9,6 +9,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case promote
     case clone
     case rewind
+    case fetchWAL = "fetch-wal"
     case configure
     case tendSlots = "tend-slots"
     case fetchSlots = "fetch-slots"
@@ -38,7 +39,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     public var lane: Lane {
         switch self {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
-            .convert, .relink, .install, .undoUpgrade:
+            .fetchWAL, .convert, .relink, .install, .undoUpgrade:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint, .makeRoom: .checkpoint
@@ -59,6 +60,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .promote: "promoting Postgres"
         case .clone: "cloning the data directory"
         case .rewind: "rewinding the data directory"
+        case .fetchWAL: "fetching WAL from the backup repository"
         case .configure: "configuring Postgres"
         case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"
@@ -88,6 +90,7 @@ extension PostgresOrder {
         case .promote: .promote
         case .clone: .clone
         case .rewind: .rewind
+        case .fetchWAL: .fetchWAL
         case .configure: .configure
         case .tendSlots: .tendSlots
         case .fetchSlots: .fetchSlots
@@ -100,11 +103,12 @@ extension PostgresOrder {
 
     public var name: String { kind.rawValue }
 
-    /// The member from which the order replaces the data directory, whole or in part.
+    /// The member from which, or after whose history, the order changes the data directory.
     public var source: Upstream? {
         switch self {
         case .clone(let plan): plan.source
         case .rewind(let plan): plan.source
+        case .fetchWAL(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
             .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade:
             nil

@@ -28,6 +28,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     /// Rewind a diverged data directory onto the history, copying only what differs from the source. Postgres
     /// must be stopped. `failed` means that nothing changed; `impossible`, that the data is unusable.
     case rewind(RewindPlan)
+    /// Put the next segments from the backup repository into pg_wal. The gate must be closed.
+    case fetchWAL(WALFetchPlan)
     /// Bring roles, slots, pg_hba and settings of a running Postgres in line. On a primary the result is
     /// `secured`: no session and no walsender uses an older synchronous set any more (protocol: Durability).
     case configure(ManagedConfiguration)
@@ -94,6 +96,10 @@ public struct ClonePlan: Hashable, Codable, Sendable {
     public var isStray = false
     /// After a major upgrade: the programs to change to first, if this member has others.
     public var programs: PostgresPrograms?
+    /// The backup to take in place of the source's files.
+    public var backup: CloneBackup?
+    /// Why there is none, for an operator who expects one.
+    public var whyNoBackup: String?
 }
 
 public struct RewindPlan: Hashable, Codable, Sendable {

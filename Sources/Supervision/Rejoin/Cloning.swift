@@ -110,6 +110,7 @@ extension Node {
             member: me, source: source, systemIdentifier: system, configuration: configuration,
             divergence: store.data.divergence, isStray: store.data.isStray == true)
         plan.programs = view.upgrade?.currentPrograms
+        chooseBackup(for: &plan)
         return plan
     }
 

@@ -65,8 +65,8 @@ extension Rule {
         name: "settle-without-log",
         why: "Required WAL seems to be removed: replication is stopped to find where the local WAL ends.",
         applies: { node in
-            node.health.isCutOff && node.postgres.report?.gate == .open && node.missingWAL != nil
-                && node.mayTry(.freeze)
+            node.postgres.report?.gate == .open && node.missingWAL != nil
+                && (node.health.isCutOff || node.wantsArchivedWAL) && node.mayTry(.freeze)
         },
         action: { _ in .order(.freeze) })
 

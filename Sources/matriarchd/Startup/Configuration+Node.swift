@@ -41,6 +41,9 @@ extension Configuration {
         settings.hangFailover = hangFailover == .on
         settings.hangTimeout = hangTimeout
         settings.cascadesByRegion = cascade == .region
+        (settings.usesRepository, settings.prefersRepository) = (
+            cloneFrom != .member, cloneFrom == .repository
+        )
     }
 
     private func ownRecord() throws -> Member {

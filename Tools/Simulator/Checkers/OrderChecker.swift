@@ -25,6 +25,7 @@ struct OrderChecker: Checker {
         case .clone(let plan):
             return copy(plan.source, .cloning, node, machine)
         case .rewind(let plan): return copy(plan.source, .rewinding, node, machine)
+        case .fetchWAL(let plan): return copy(plan.source, .joining, node, machine)
         case .initialize(let attempt, _):
             guard node.committed?.founding == BootstrapAttempt(attempt: attempt, member: machine.id),
                 node.committed?.systemIdentifier == nil

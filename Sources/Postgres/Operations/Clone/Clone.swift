@@ -53,17 +53,43 @@ struct Clone {
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
         let bytes = try Self.bytes(of: plan.source, with: beside, in: context)
-        try makeRoom(for: bytes, in: parent, version)
+        var restorer = plan.backup.flatMap {
+            bytes < $0.leastBytes ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
+        }
+        if let why = plan.whyNoBackup { noteFallback(why) }
+        let isReused = restorer != nil && !isForeign && Files.isDirectory(instance.data("base"))
+        try makeRoom(for: bytes, in: parent, version, reusing: isReused ? restorer : nil)
         do {
-            try takeBackup(spaces)
-            try checkBackup()
-            try fetchLinkedSettings()
+            if let known = restorer, try !restore(by: known, spaces) { restorer = nil }
+            if restorer == nil {
+                try takeBackup(spaces)
+                try checkBackup()
+            }
+            try fetchLinkedSettings(areLinks: restorer == nil)
             try grantGroupAccess(spaces)
         } catch {
             try installer.removeUnfinished(spaces)
             throw error
         }
         try installer.install(spaces, version, isForeign: isForeign)
+    }
+
+    /// - Returns: false when the source must give a base backup after all.
+    private func restore(by restorer: RepositoryClone, _ spaces: [Tablespace]) throws -> Bool {
+        do {
+            try restorer.restore(spaces, walStaging: installer.walStaging)
+            try checkBackup()
+            return true
+        } catch {
+            try context.cancellation.check(doing)
+            noteFallback("\(error)")
+            try installer.removeUnfinished(spaces)
+            return false
+        }
+    }
+
+    private func noteFallback(_ reason: String) {
+        context.note("the clone comes from \(plan.source.member), not from the backup repository: \(reason)")
     }
 
     /// After a major upgrade or its rollback: sets data of another version aside, and takes the cluster's
@@ -90,10 +116,10 @@ struct Clone {
             ?? false
     }
 
-    private func fetchLinkedSettings() throws {
+    private func fetchLinkedSettings(areLinks: Bool) throws {
         let session = try context.openSession(at: plan.source)
         let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
-        guard !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
+        guard areLinks, !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
             "these files are symbolic links on \(plan.source.member) but plain copies here, and go stale "
                 + "until you create the links: \(fetched.joined(separator: ", "))")
@@ -218,7 +244,9 @@ struct Clone {
 
     /// The old directory is kept until the clone is valid. Where both do not fit, the old one is removed
     /// first, with a note.
-    private func makeRoom(for bytes: UInt64, in parent: String, _ version: String) throws {
+    private func makeRoom(
+        for bytes: UInt64, in parent: String, _ version: String, reusing restorer: RepositoryClone?
+    ) throws {
         let needed = bytes + Self.spareBytes
         let total = try Files.space(at: parent).total
         let needs =
@@ -233,7 +261,7 @@ struct Clone {
             }
             return nil
         }
-        if try shortage() == nil { return }
+        if try shortage() == nil { return try restorer?.reuseTables(moving: false) ?? () }
         guard total >= needed else {
             throw PostgresError.refused(
                 doing, "the clone needs \(needed >> 20) MB in \(parent), whose disk has \(total >> 20) MB")
@@ -246,9 +274,13 @@ struct Clone {
             for directory in [instance.dataDirectory, RewindTarget(instance: instance).path] {
                 try Tablespace.discard(of: directory, staying: nil, version: version)
             }
+            try restorer?.reuseTables(moving: true)
             try installer.removeData()
+            // The tables have taken their room along.
+            if restorer != nil { return }
         }
         if let error = try shortage() { throw error }
+        try restorer?.reuseTables(moving: false)
     }
 
     private func takeBackup(_ spaces: [Tablespace]) throws {

@@ -5,7 +5,7 @@ internal import Platform
 struct OwnFiles {
     let instance: PostgresInstance
 
-    private static let certificates = [".crt", ".key", ".pem", ".crl"]
+    static let certificates = [".crt", ".key", ".pem", ".crl"]
     private static let asideSuffix = ".before-clone"
 
     /// Brings what is needed from the base backup, once its data is in the data directory.

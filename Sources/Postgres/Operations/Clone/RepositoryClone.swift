@@ -1,0 +1,115 @@
+internal import Consensus
+internal import FoundationEssentials
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// Makes of a backup in the repository what pg_basebackup would have left
+/// (docs/internals/rejoin.md: Clones from the repository).
+struct RepositoryClone {
+    let backup: CloneBackup
+    let source: Upstream
+    let context: OperationContext
+    private var instance: PostgresInstance { context.instance }
+    private var directory: String { instance.unfinishedDirectory }
+
+    /// The part of pgBackRest's `info --set` that is read.
+    private struct Stanza: Decodable {
+        struct Backup: Decodable {
+            struct Archive: Decodable { let start, stop: String }
+            struct Space: Decodable { let oid: UInt32 }
+            let archive: Archive
+            let tablespace: [Space]?
+        }
+        let backup: [Backup]
+    }
+
+    /// Takes the old data's tables into the new directory, so that only what differs is restored. They are
+    /// moved only out of data that is about to be removed.
+    func reuseTables(moving: Bool) throws {
+        try Files.makeDirectories(directory + "/base", mode: 0o700)
+        do {
+            try (moving ? PostgresFiles.move : PostgresFiles.copy)(
+                "base", instance.data("base"), directory + "/base")
+            // Without it pgBackRest makes no delta restore.
+            try Files.copyDurably(instance.data("PG_VERSION"), to: directory + "/PG_VERSION")
+        } catch {
+            context.note("the old data can't be reused, so all is restored: \(error)")
+            try Files.removeTree(directory)
+        }
+    }
+
+    /// - Parameter walStaging: see `CloneInstaller`.
+    func restore(_ spaces: [Tablespace], walStaging: String?) throws {
+        let isDelta = Files.exists(directory + "/PG_VERSION")
+        try ArchiveReader.with(backup.policy, in: context) { reader in
+            let known = try info(reader.tool)
+            guard Set((known.tablespace ?? []).map { String($0.oid) }) == Set(spaces.map(\.oid)) else {
+                throw BackupError("tablespaces were created or dropped since backup \(backup.label)")
+            }
+            let how = isDelta ? ": only the files that differ" : ""
+            context.note("backup \(backup.label) is restored from \(backup.policy.repository.location)\(how)")
+            try copyFiles(reader.tool, spaces, isDelta: isDelta)
+            if let walStaging {
+                try Files.removeTree(directory + "/pg_wal")
+                try Files.makeDirectory(walStaging)
+                try Files.replaceLink(directory + "/pg_wal", to: walStaging)
+            }
+            try Files.makeDirectory(directory + "/pg_wal/archive_status")
+            let failure = try reader.fetch(try segments(known.archive), into: directory).failure
+            if let failure { throw BackupError(failure) }
+        }
+        try renewSettings(in: "", try context.openSession(at: source))
+    }
+
+    private func info(_ tool: PgBackRest) throws -> Stanza.Backup {
+        let words = [PgBackRest.shortTimeoutOption, "--output=json", "--set=\(backup.label)", "info"]
+        let json = try tool.run(words, within: .seconds(120), isWanted: { !context.cancellation.isCancelled })
+        guard let known = try JSONDecoder().decode([Stanza].self, from: Data(json.utf8)).first?.backup.first
+        else {
+            throw BackupError("backup \(backup.label) can't be found there")
+        }
+        return known
+    }
+
+    private func copyFiles(_ tool: PgBackRest, _ spaces: [Tablespace], isDelta: Bool) throws {
+        for space in spaces { try Files.makeDirectories(space.staging, mode: 0o700) }
+        let words =
+            [
+                "restore", "--set=\(backup.label)", "--pg1-path=\(directory)", "--type=none",
+                "--log-level-console=detail",
+            ]
+            + spaces.map { "--tablespace-map=\($0.oid)=\($0.staging)" } + (isDelta ? ["--delta"] : [])
+        var told = 0
+        try tool.run(words, within: nil, isWanted: { !context.cancellation.isCancelled }) { line in
+            guard let percent = PgBackRest.restoredShare(in: line).map({ Int($0 * 100) }), percent > told
+            else { return }
+            told = percent
+            context.tell(.progress("\(percent)% of backup \(backup.label)"))
+        }
+    }
+
+    /// Those that make the backup consistent.
+    private func segments(_ archive: Stanza.Backup.Archive) throws -> [String] {
+        let size = try ControlData.read(instance, directory: directory).segmentBytes
+        guard let first = WALNames.segment(archive.start, segmentBytes: size),
+            let last = WALNames.segment(archive.stop, segmentBytes: size), first.number <= last.number
+        else { throw BackupError("backup \(backup.label) names no WAL") }
+        return (first.number...last.number).map {
+            WALNames.segment(LSN($0 * size), timeline: first.timeline, segmentBytes: size)
+        }
+    }
+
+    /// Settings and certificates are the source's present ones, as in any clone.
+    private func renewSettings(in subpath: String, _ session: Session) throws {
+        for name in try Files.list("\(directory)/\(subpath)") {
+            let (relative, path) = (subpath + name, "\(directory)/\(subpath)\(name)")
+            if Files.kind(of: path) == S_IFDIR, !PostgresFiles.directories.contains(relative) {
+                try renewSettings(in: relative + "/", session)
+            } else if (OwnFiles.certificates + [".conf"]).contains(where: name.hasSuffix) {
+                try LinkedSettings.bytes(of: relative, at: session).map { try Files.rewrite(path, $0) }
+                    ?? Files.removeDurably(path)
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+internal import Consensus
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// Gives a running standby the next segments of the history from the backup repository
+/// (docs/internals/rejoin.md: Clones from the repository).
+struct FetchWAL {
+    let plan: WALFetchPlan
+    let context: OperationContext
+
+    private static let roundBytes: UInt64 = 1 << 30
+    private static let replayTimeout = Duration.seconds(15)
+    private let doing = "fetching WAL"
+
+    func run() throws {
+        let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
+        try bringHistories()
+        try ClosedStandby(instance: context.instance).forget()
+        let names = try names()
+        var failures: [String] = []
+        var fetched = 0
+        for policy in plan.policies where fetched == 0 {
+            let (count, failure) = try ArchiveReader.with(policy, in: context) {
+                try $0.fetch(names, into: context.instance.dataDirectory)
+            }
+            try context.cancellation.check(doing)
+            // The segment in which the local WAL ends may bring nothing new.
+            if count > 1 || failure == nil { fetched = count }
+            failures.append("\(policy.repository.location): \(failure ?? "")")
+        }
+        guard fetched > 0 else { throw PostgresError.refused(doing, failures.joined(separator: "; ")) }
+        context.note(
+            "WAL that the primary has removed is fetched from the backup repository", ifNewAbout: "archive")
+        if try context.gate.retryQuickly() { try postmaster.signal(SIGHUP) }
+        let goesOn = try Deadline.poll(for: Self.replayTimeout, every: .milliseconds(50)) {
+            try context.cancellation.check(doing)
+            guard let report = context.statusQuery.look() else { return false }
+            return !report.hasReplayedAll || report.replayed ?? .zero > plan.end.lsn
+        }
+        guard goesOn else {
+            throw PostgresError.refused(
+                doing, "Postgres does not replay what the repository has after \(plan.end)")
+        }
+    }
+
+    /// Each segment has the timeline that owns it in the primary's history, so no abandoned WAL comes. The
+    /// last is the primary's oldest, since a record may go on in it.
+    private func names() throws -> [String] {
+        let size = try ControlData.read(context.instance).segmentBytes
+        let room = min(Self.roundBytes, try Files.freeBytes(at: context.wal.path) / 4)
+        let first = plan.end.lsn.bytes / size
+        let last = min(plan.oldest.bytes / size, first + max(1, room / size))
+        let history = context.wal.history(plan.source.timeline) ?? TimelineHistory(parsing: "")
+        return (first...max(first, last)).map { number in
+            let owner = history.timeline(of: number, segmentBytes: size, newest: plan.source.timeline)
+            return WALNames.segment(LSN(number * size), timeline: owner, segmentBytes: size)
+        }
+    }
+
+    private func bringHistories() throws {
+        guard plan.end.timeline < plan.source.timeline else { return }
+        let session = try context.openSession(at: plan.source)
+        // The newest comes first: Postgres looks only as far as the sequence is unbroken.
+        for timeline in (plan.end.timeline + 1...plan.source.timeline).reversed() {
+            let name = WALNames.history(timeline)
+            let bytes = try LinkedSettings.bytes(of: "pg_wal/\(name)", at: session)
+            if bytes == nil, timeline == plan.source.timeline {
+                throw PostgresError.refused(doing, "\(plan.source.member) lacks \(name)")
+            }
+            try Files.replaceDurably(
+                "\(context.wal.path)/\(name)", bytes ?? Array(WALDirectory.placeholder.utf8))
+        }
+    }
+}
