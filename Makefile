@@ -53,7 +53,7 @@ check: postgres      ## lint and the suites that need no cluster; ONLY=word narr
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
 	@$(TIERS) test --only '$(ONLY)'
 
-test-long: postgres  ## all other tests; PART=clusters, clients, sessions, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
+test-long: postgres  ## all other tests; PART=clusters, clients, sessions, sites, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
 
 lint:                ## formatting, as .swift-format says, of the files that have changed since it last passed

@@ -11,6 +11,8 @@ public struct Configuration: Hashable, Sendable {
     public var peers: [PeerAddress] = []
     /// Nil: this node only ever joins an existing cluster.
     public var bootstrapExpect: Int?
+    public var standbySource: SourceAddress?
+    public var standbySourcePasswordFile: String?
     public var clusterSecretFile: String?
     public var tlsCertificateFile: String?
     public var tlsKeyFile: String?

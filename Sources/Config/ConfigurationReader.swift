@@ -178,7 +178,9 @@ struct ConfigurationReader {
             configuration.note(origin, of: key)
         } catch {
             brokenKeys.append(key)
-            refuse(key, value.withoutControls, origin, error.problem)
+            let mayHavePassword =
+                key == "standby_source" && (value.contains("@") || value.contains("assword"))
+            refuse(key, mayHavePassword ? "(hidden)" : value.withoutControls, origin, error.problem)
         }
     }
 

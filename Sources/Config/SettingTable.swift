@@ -1,6 +1,6 @@
 extension Setting {
     /// Every setting, in the order of the manual.
-    public static let all = cluster + node + ports + failover + roles + telling
+    public static let all = cluster + standby + node + ports + failover + roles + telling
 
     private static let cluster = [
         Setting(
@@ -114,6 +114,20 @@ extension Setting {
                 'offer' works with both other values: take a running cluster through it, node by node. \
                 It has no effect on Postgres while tls is on.
                 """),
+    ]
+
+    private static let standby = [
+        Setting(
+            "standby_source", \.standbySource, SettingKind<SourceAddress>.connectionString.orUnset,
+            in: .cluster, change: .restart, example: "host=10.1.0.1,10.1.0.2 port=5432 user=replicator",
+            help: """
+                A primary elsewhere. A cluster that is created with it copies and follows that primary until \
+                `matriarch cluster promote`. Until then the leader's value applies; later it has no effect.
+                """),
+        Setting(
+            "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
+            in: .cluster, change: .restart, example: "/etc/matriarch/source.password",
+            help: "Its first line is the password of the user in standby_source."),
     ]
 
     private static let node = [

@@ -50,6 +50,16 @@ extension Metric {
         },
     ]
 
+    /// Left out unless this is a standby cluster.
+    static let source = [
+        Metric("matriarch_source_following", .gauge, "1 while a standby cluster streams from its source.") {
+            $0.report.status.source == nil ? nil : $0.report.status.followsSource ? 1 : 0
+        },
+        Metric("matriarch_source_lag_bytes", .gauge, "WAL of the source that the leader has not replayed.") {
+            $0.report.status.source?.lagBytes.map(Double.init)
+        },
+    ]
+
     private static func failure(
         _ name: String, _ help: String, text: @escaping @Sendable (BackupStatus) -> String?
     ) -> Metric {

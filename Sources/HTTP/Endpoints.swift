@@ -11,11 +11,12 @@ enum Endpoints {
         check("/", "/primary", "/read-write", "/master", "/leader", "200 on the writable primary") {
             $0.isWritable
         },
-        check("/standby-leader", "/standby_leader", "never 200: there are no standby clusters") { _ in false
+        check("/standby-leader", "/standby_leader", "200 on the leader of a standby cluster") {
+            $0.isStandbyLeader
         },
         check("/replica", "200 on a standby; \(narrowing) narrow it") { $0.isReplica },
-        check("/read-only", "200 on the writable primary and on standbys as /replica has them") {
-            $0.isWritable || $0.isReplica
+        check("/read-only", "200 where /primary, /standby-leader or /replica is") {
+            $0.isWritable || $0.isStandbyLeader || $0.isReplica
         },
         check("/sync", "/synchronous", "200 on a standby that has every acknowledged commit") {
             $0.isSynchronous

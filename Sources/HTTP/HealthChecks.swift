@@ -13,6 +13,11 @@ struct HealthCheck {
     var isAlive: Bool { report.isValid(at: request.now) }
     var isRunning: Bool { isAlive && report.isRunning }
 
+    var isStandbyLeader: Bool {
+        isRunning && report.role == .replica && report.status.source != nil
+            && report.status.leader == report.status.node
+    }
+
     /// A standby that may be read from, within what the request asks for.
     var isReplica: Bool {
         guard isRunning, report.role == .replica, !report.isTakingOver, !report.yieldsReads,

@@ -3,7 +3,7 @@ internal import Supervision
 
 /// Matriarch's own metrics. Those of Postgres are in `PostgresView.all`.
 extension Metric {
-    static let all = node + cluster + backups + events + proxy + copy + process
+    static let all = node + cluster + backups + source + events + proxy + copy + process
 
     private static let node = [
         Metric("matriarch_info", .gauge, "Always 1; the labels identify the node.", labels: infoLabels) {

@@ -7,7 +7,8 @@ extension Page {
         return """
             <section id="why"><div><h2>Which members could take over now</h2>\(told.blockages.map(blockage))
             <dl>\(told.members.map { candidate($0, told) })</dl></div>
-            <div><h2>If a machine is lost now</h2><dl>\(told.losses.map(loss))</dl>\(zones(told))</div></section>
+            <div><h2>If a machine is lost now</h2><dl>\(told.losses.map(loss))</dl>\
+            \(zones(told))</div></section>
             """
     }
 

@@ -73,6 +73,11 @@ struct Page {
                 tone: "wait", title: "\(target) takes over",
                 text: "A planned switchover: writes wait a moment.")
         }
+        if let summary = status.sourceSummary {
+            return Verdict(
+                tone: status.followsSource ? "good" : "bad", title: "A standby cluster: reads only",
+                text: "Until it is promoted: \(summary).")
+        }
         guard let primary = status.primary else {
             return Verdict(
                 tone: "bad", title: "Writes wait: there is no primary",

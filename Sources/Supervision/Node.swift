@@ -171,7 +171,7 @@ public struct Node: Sendable {
 
     /// Repeats what has not been answered.
     private mutating func beat() {
-        let isOpening = leadership != nil && leadership?.primary.openedAt == nil
+        let isOpening = leadership != nil && leadership?.primary.openedAt == nil && !view.followsSource
         let isBusy =
             isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
@@ -353,6 +353,7 @@ public struct Node: Sendable {
         guard postgres.reported(report) else { return }
         // A person has changed a managed setting, so Postgres is configured again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
+        if let position = report.position, servesStandbyCluster { peers.primaryReached(position, at: now) }
         if report.state == .primary, let position = report.position, writesAsPrimary {
             peers.primaryReached(position, at: now)
             archiving.primaryReported(archives: report.archives)
@@ -380,7 +381,7 @@ public struct Node: Sendable {
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
-            .upgrade, .fetchWAL:
+            .upgrade, .fetchWAL, .surveySource:
             break
         }
         // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
@@ -428,6 +429,7 @@ public struct Node: Sendable {
             space.full.answered(fits: outcome.fitsClone == true, at: now)
         case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
         case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
+        case .surveySource: concludeSurvey(outcome, begun: job.since)
         case .initialize, .fetchWAL: break
         }
     }

@@ -17,6 +17,8 @@ extension Rule {
         abandonUpgrade, prepareUpgrade, holdClients, stopForUpgrade, beginConversion, convert, switchVersion,
         rollBackVersion, undoUpgrade, tidyUpgrade, relink, awaitUpgrade, stopOtherSystem, install,
         leaveToOwnSystem, keepReserve, cloneOtherSystem,
+        // The leader of a standby cluster keeps up with the source.
+        passSourceOn, recordSource, surveySource, configureHead,
         // Bootstrap, and data that does not belong to the cluster.
         unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit, foundValid, foundWait,
         foundingLeftover, foreignData,

@@ -105,6 +105,7 @@ enum EffectText {
                 + (plan.onlyWriter.map { ", only \($0) writes" } ?? "")
         case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
         case .fetchWAL(let plan): "fetch WAL from \(plan.end) to \(plan.oldest)"
+        case .surveySource: "survey the source"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"

@@ -250,7 +250,8 @@ extension Stage {
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
-        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL: break
+        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource:
+            break
         }
     }
 

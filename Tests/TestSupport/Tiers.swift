@@ -15,6 +15,8 @@ extension Tag {
     @Tag public static var clients: Self
     /// `PART=sessions`.
     @Tag public static var sessions: Self
+    /// `PART=sites`.
+    @Tag public static var sites: Self
     /// `PART=backups`.
     @Tag public static var backupFaults: Self
     /// `PART=moving`.

@@ -169,9 +169,12 @@ public final class BareMachines: Sendable {
 
     /// The machines of a cluster's nodes, in their order. Their files are in `former` in each node's
     /// directory, and their processes end with the cluster.
-    public init(of cluster: Cluster) throws {
+    ///
+    /// - Parameter spares: those of its spare nodes instead.
+    public init(of cluster: Cluster, spares: Bool = false) throws {
         guard let network = cluster.network else { throw LabError("only namespaces can run another manager") }
-        all = try zip(cluster.nodes, network.ports).map { node, port in
+        let ports = network.ports.dropFirst(spares ? cluster.nodes.count : 0)
+        all = try zip(spares ? cluster.spares : cluster.nodes, ports).map { node, port in
             try BareMachine(
                 name: node.name, directory: node.directory + "/former", port, network, cluster.machine)
         }

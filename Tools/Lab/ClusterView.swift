@@ -64,6 +64,13 @@ public struct ClusterView: Decodable, Sendable {
         public var failure: String?
     }
 
+    public struct Source: Decodable, Sendable {
+        public var address: String
+        public var slot: String
+        public var streaming: Bool
+        public var failure: String?
+    }
+
     public var cluster: String
     public var systemIdentifier: String?
     public var primaryRegion: String?
@@ -77,10 +84,12 @@ public struct ClusterView: Decodable, Sendable {
     public var synchronous: Synchronous
     public var members: [Member]
     public var upgrade: Upgrade?
+    public var source: Source?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members
         case upgrade
+        case source = "standby_source"
         case systemIdentifier = "system_identifier"
         case primaryRegion = "primary_region"
         case leaseLeftMilliseconds = "lease_left_ms"

@@ -78,7 +78,7 @@ extension Operator {
     }
 
     /// Restores the latest state beside a member, and looks there for each row that was acknowledged before.
-    fileprivate func restore(then examine: (Session) throws -> Void = { _ in }) throws -> String {
+    func restore(then examine: (Session) throws -> Void = { _ in }) throws -> String {
         let (copy, began) = (try RestoredPostgres(beside: desk), history.now)
         let result = order(copy.words(to: "--latest"))
         if result.isDone {

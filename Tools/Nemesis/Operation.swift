@@ -50,6 +50,7 @@ struct Operation: Sendable {
 
     static let all =
         settings + rules + rotations + certificates + backups + disks + versions + members + quietFaults
+        + sites
 
     /// Those that a run asks for and this machine can do; it says which it leaves out.
     ///
@@ -134,7 +135,7 @@ struct Operation: Sendable {
 
 extension Operator {
     /// As the package does it, and looks at the cluster meanwhile.
-    fileprivate func replaceAgents(of nodes: [ClusterNode]) throws -> String {
+    func replaceAgents(of nodes: [ClusterNode]) throws -> String {
         func starts(_ node: ClusterNode) -> Int { node.log().ranges(of: " runs node=").count }
         let before = nodes.map(starts)
         let text = "SIGUSR2 replaces the agent of \(nodes.map(\.name).joined(separator: ", "))"

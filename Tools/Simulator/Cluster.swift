@@ -15,6 +15,7 @@ public final class Cluster {
         change(&options)
         world = World(seed: seed, options: options, trace: Trace(tailLimit: 200))
         for machine in world.machines { machine.boot() }
+        if options.hasSource { world.addMachine(Machine.sourceName, founders: nil).startAsSource() }
     }
 
     /// The machines are there, but nobody has switched them on.

@@ -141,6 +141,7 @@ enum Describe {
         case .tendSlots: "tend slots"
         case .fetchSlots: "fetch slots"
         case .fetchWAL: "fetch WAL"
+        case .surveySource: "survey the source"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"
         case .upgrade(let plan): "\(order.name) of upgrade \(plan.id)"

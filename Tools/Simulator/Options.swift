@@ -96,6 +96,10 @@ public struct Options: Hashable, Sendable {
     public var witness = false
     /// The tags of initial members and joiners, by name.
     public var tags: [MemberID: [String]] = [:]
+    /// Their zones, likewise.
+    public var zones: [MemberID: String] = [:]
+    /// The cluster is created as a standby cluster.
+    public var hasSource = false
     public var synchronousMode = Durability.Mode.off
     public var syncDrop: Duration = .seconds(3)
     /// Whether the standbys of the other region count for commits too.
@@ -154,6 +158,8 @@ extension Options {
         }
         if random.chance(0.3) { options.tags["b"] = ["clonefrom"] }
         if seed % 7 == 3 { options.tags["c"] = ["replicatefrom=b"] }
+        if seed % 11 == 5, options.members > 3 { options.tags["d"] = ["delay=1h", "nofailover", "nosync"] }
+        if seed % 3 == 1 { options.drawZones(seed: seed) }
         options.drawWeather(&random)
         options.drawPostgres(&random)
         options.drawFaults(&random)
@@ -168,6 +174,13 @@ extension Options {
         options.drawUpgrades(seed: seed)
         options.drawReadiness(seed: seed)
         return options
+    }
+
+    private mutating func drawZones(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5A4F_4E45)
+        for name in World.names.prefix(members + joiners) {
+            zones[name] = ["x", "y", "z"].randomElement(using: &random)
+        }
     }
 
     private mutating func drawOverrides(seed: UInt64) {

@@ -97,7 +97,10 @@ extension OrderLane {
         guard theirs.systemIdentifier == systemIdentifier else {
             return "the source has another system identifier"
         }
-        guard theirs.configuration?.memberAddresses.contains(machine.settings.member.address) == true else {
+        guard
+            source.isSource
+                || theirs.configuration?.memberAddresses.contains(machine.settings.member.address) == true
+        else {
             return "no pg_hba.conf entry"
         }
         return source.postgres.loginRefusal(upstream, mayFallBack: true)

@@ -86,6 +86,8 @@ final class OrderLane {
         case .checkpoint: checkpoint(done)
         case .upgrade(let plan): upgrade(plan, job, done)
         case .fetchSlots, .makeRoom, .fetchWAL: after(.milliseconds(2)) { done(.done) }
+        case .surveySource(let plan):
+            after(time(5, upTo: 50)) { [self] in finish(job, .done, source: survey(plan)) }
         case .tendSlots(let care):
             after(.milliseconds(2)) { [self] in
                 postgres.maintain(care.archiveHold)
@@ -99,18 +101,24 @@ final class OrderLane {
         }
     }
 
-    private func finish(_ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil) {
+    private func finish(
+        _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
+        source: SourceView? = nil
+    ) {
         if current == job { current = nil }
         background.removeAll { $0 == job }
         cancelled.removeAll { $0 == job }
-        report(job, result, archive: archive)
+        report(job, result, archive: archive, source: source)
         next()
     }
 
-    private func report(_ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil) {
+    private func report(
+        _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
+        source: SourceView? = nil
+    ) {
         world.note(machine, "order \(job) ends: \(Describe.result(result))")
         var outcome = PostgresOutcome(result: result, report: postgres.report())
-        outcome.archive = archive
+        (outcome.archive, outcome.source) = (archive, source)
         after(.zero) { [self, outcome] in tell(job, outcome) }
     }
 

@@ -103,6 +103,9 @@ extension PostgresModel {
 
     private func refusal(_ upstream: Upstream, mine: Directory, theirs: Directory) -> String? {
         guard mine.systemIdentifier == theirs.systemIdentifier else { return "another system identifier" }
+        if upstream.foreignParameters != nil {
+            return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
+        }
         guard let configuration = theirs.configuration else { return "not configured" }
         guard configuration.memberAddresses.contains(machine.settings.member.address) else {
             return "no pg_hba.conf entry"

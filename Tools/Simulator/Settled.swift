@@ -17,7 +17,7 @@ enum Settled {
         if let upgrade = document.upgrade, upgrade.phase.isUndecided || upgrade.phase.holdsClients {
             return upgrade.summary
         }
-        for machine in world.machines where machine !== primary && !machine.isForeign {
+        for machine in world.machines where machine !== primary && !machine.isForeign && !machine.isSource {
             guard machine.hardware.isAlive else { continue }
             guard machine.agent.process.isRunning else { return "the agent of \(machine.id) does not run" }
             if document.wasRemoved(machine.agent.sender) {
@@ -76,7 +76,15 @@ enum Settled {
         guard durability.isQuorum else {
             return able.count < 3 ? nil : "three copies are there, and the mode is still auto"
         }
-        let missing = able.filter { !durability.target.members.contains($0) }
+        let zone = primary.settings.member.zone
+        let near = durability.target.members.compactMap(document.member).count {
+            $0.zone == zone && $0.region == document.primaryRegion
+        }
+        let isSpread = able.contains { document.member($0)?.zone != zone }
+        if isSpread, near > durability.target.acknowledgements { return "commits may stay in one zone" }
+        let missing = able.filter {
+            !durability.target.members.contains($0) && !(isSpread && document.member($0)?.zone == zone)
+        }
         if !missing.isEmpty { return "\(missing) hold valid data and do not count" }
         return primary.postgres.server?.waiters.isEmpty == false && durability.current.members == [primary.id]
             ? "a primary without copies makes clients wait" : nil

@@ -94,7 +94,7 @@ final class World {
             id: id, instance: freshInstance(of: id), address: "\(id.name).herd",
             region: region ?? (isElsewhere ? "north" : "home"),
             kind: options.witness && isLast ? .witness : .data)
-        member.tags = options.tags[id] ?? []
+        (member.tags, member.zone) = (options.tags[id] ?? [], options.zones[id])
         let seeds = World.names.prefix(options.members).map {
             PeerAddress(
                 member: nil, host: machine($0)?.settings.member.address ?? "\($0.name).herd", port: 5501)
@@ -108,6 +108,7 @@ final class World {
                 operatorRole: "operator", operatorPassword: "o", adminRole: "admin",
                 replicationRole: "replication", replicationPassword: "r"),
             agentVersion: "simulated")
+        settings.source = options.hasSource ? Machine.sourceLogin : nil
         settings.deadMemberRemoval = options.deadMemberRemoval
         (settings.freshKey, settings.wantsTLS) = ("key of \(id)", options.beginsWithTLS)
         settings.drainTimeout = .milliseconds(300)

@@ -21,7 +21,7 @@ struct Bench {
     /// What `--only-…` can name, in the order of running.
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
-        case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions
+        case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions, promotion, repository
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -97,6 +97,7 @@ struct Bench {
             case .checks: try CheckBench().measure()
             case .moves: try MoveBench().measure(runs: runs)
             case .moving: try MovingBench().measure(runs: runs)
+            case .promotion: try PromotionBench().measure(runs: runs)
             case .sessions: try SessionBench(runs: runs).measure()
             case .tuning: try TuningBench(runs: runs).measure()
             case .upgrade: try UpgradeBench(runs: runs).measure()
@@ -111,12 +112,14 @@ struct Bench {
             case .tls:
                 try commits.measureTLS()
                 try copies.measureTLS()
-            case .backups where try !Machine().canBackUp, .archive where try !Machine().canBackUp:
+            case .backups where try !Machine().canBackUp, .archive where try !Machine().canBackUp,
+                .repository where try !Machine().canBackUp:
                 printLine(
                     "\nBackups are left out: they need a pgBackRest that knows this version of Postgres.")
             case .backups:
                 try backups.measure()
                 try measureArchiving()
+            case .repository: try copies.measureRepository()
             case .archive: try ArchiveBench().measure()
             }
         }

@@ -47,6 +47,40 @@ struct CopyBench {
         for cluster in clusters { try cluster.destroy() }
     }
 
+    /// The data compresses about as well as pgbench's, which makes a restore quicker.
+    func measureRepository() throws {
+        guard Machine.isRoot else {
+            return printLine("\nClones from the repository are left out: they need root")
+        }
+        printLine("\nA clone of \(database) MB from the repository and from a member, \(runs) runs in turn:")
+        let cluster = try Cluster(Cluster.Options(nodes: 1, spares: 1))
+        let (primary, copy) = (cluster.nodes[0], cluster.spares[0])
+        try cluster.start()
+        try cluster.until(cluster.isWhole, within: Self.timeout)
+        let session = try Session(primary.database, within: .seconds(5))
+        try session.run(
+            "create table big as select g, md5(g::text), repeat(' ', 930) "
+                + "from generate_series(1, \(database * 1024)) g", within: Self.timeout)
+        try session.run("vacuum freeze big", within: Self.timeout)
+        try cluster.configureBackups(Cluster.noSchedule)
+        try primary.demand(["backup", "create"], within: Self.timeout)
+        try copy.countTraffic(from: [primary])
+        var (times, sent): ([[Duration]], [Int]) = ([[], []], [0, 0])
+        for _ in 0..<runs {
+            for (place, origin) in ["repository", "member"].enumerated() {
+                try copy.configure(["clone_from": origin])
+                let before = try copy.countedTraffic()
+                times[place].append(try measureClone(cluster))
+                sent[place] += (try copy.countedTraffic() - before) / runs
+            }
+        }
+        let ratio = median(times[0]).seconds / median(times[1]).seconds
+        printLine("  repository \(text(times[0])), member \(text(times[1])): \(ratio.rounded(toPlaces: 2))")
+        printLine(
+            "  the primary sends \(sent[0] >> 20) MB and \(sent[1] >> 20) MB (targets: 1, and a twentieth)")
+        try cluster.destroy()
+    }
+
     /// One node with the database, and a spare one.
     private func filledCluster(tls: String) throws -> Cluster {
         let cluster = try Cluster(Cluster.Options(nodes: 1, spares: 1, settings: ["tls": tls]))

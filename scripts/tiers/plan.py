@@ -216,6 +216,7 @@ clusters = Stage(
         "regions",
         "clients",
         "sessions",
+        "sites",
         "versions",
         "failoverSlots",
         "eachMisconfiguration",
@@ -369,6 +370,14 @@ LONG = {
             on_major(major, Stage("state", tests=("SessionState",), after=ALL_BUILT))
             for major in (14, 18)
         ),
+    ],
+    "sites": [
+        Stage(
+            "sites",
+            tests=tagged("sites"),
+            after=(*ALL_BUILT, "rivals", "seaweedfs", "fetch 18"),
+            share=3,
+        )
     ],
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),

@@ -26,6 +26,7 @@ public enum CommandID: String, CaseIterable, Sendable {
     case doctor = "doctor"
     case adopt = "adopt"
     case release = "release"
+    case clusterPromote = "cluster promote"
     case importPatroni = "import patroni"
     case importRepmgr = "import repmgr"
     case backupConfigure = "backup configure"

@@ -1,6 +1,17 @@
 extension CommandTable {
     static let migration: [CommandEntry] = [
         CommandEntry(
+            id: .clusterPromote, summary: "Make a standby cluster writable.",
+            details: """
+                The cluster stops following standby_source, for good, and promotes a member. First shut the
+                source down cleanly: the command refuses unless the WAL here ends with that shutdown and no
+                host of the source may still take writes. --force says what is lost, and asks.
+                """,
+            flags: [
+                dryRun, CommandFlag("force", help: "promote though the source runs, or commits may be lost"),
+                unasked,
+            ], place: .leader),
+        CommandEntry(
             id: .adopt, summary: "Take over the data directory of a primary or a standby.",
             details: """
                 On a node that has never been a member, before matriarchd starts for the first time. A

@@ -6,7 +6,8 @@ extension StatusReport {
     /// The problems of the cluster that need an operator, as one node sees them.
     public var findings: [Finding] {
         let found = clusterFindings + members.flatMap(findings) + members.compactMap(sourceFinding)
-        let well = Finding(.ok, "cluster", "all members are healthy, and the primary accepts writes")
+        let well = Finding(
+            .ok, "cluster", "all members are healthy, and \(sourceSummary ?? "the primary accepts writes")")
         return (found.isEmpty ? [well] : found) + backupFindings
     }
 
@@ -18,6 +19,10 @@ extension StatusReport {
                     .alarm, "cluster",
                     "this node has no cluster yet, so clients can't write" + (reason.map { ": \($0)" } ?? ""),
                     remedy: "start the other nodes, and fix the connection problems that are reported here"))
+        } else if let sourceSummary {
+            if !followsSource {
+                found.append(Finding(.alarm, "source", sourceSummary, remedy: "matriarch explain"))
+            }
         } else if !writable {
             found.append(
                 Finding(.alarm, "cluster", "clients can't write", remedy: "matriarch explain"))

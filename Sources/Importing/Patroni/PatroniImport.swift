@@ -80,8 +80,10 @@ struct PatroniImport {
 
     private mutating func addresses() {
         let (connectKey, listenKey) = ("postgresql.connect_address", "postgresql.listen")
-        let (connect, listen) = (text(connectKey).map(Endpoint.init), text(listenKey).map(Endpoint.init))
-        let checks = text("restapi.listen").map(Endpoint.init)
+        let (connect, listen) = (
+            text(connectKey).map(HostAndPort.init), text(listenKey).map(HostAndPort.init)
+        )
+        let checks = text("restapi.listen").map(HostAndPort.init)
         let hosts =
             listen?.hosts.split(separator: ",").map { $0 == "localhost" ? "127.0.0.1" : String($0) } ?? []
         let wildcard = hosts.first { ["*", "0.0.0.0", "::"].contains($0) }
@@ -178,7 +180,7 @@ struct PatroniImport {
         for store in PatroniMappings.stores {
             let key = store == "raft" ? "partner_addrs" : "hosts"
             let hosts = (source.local[store]?.entries?[key]?.words ?? []).map { entry in
-                Endpoint(String(entry.split { $0 == "/" || $0 == "@" }.last ?? "")).hosts
+                HostAndPort(String(entry.split { $0 == "/" || $0 == "@" }.last ?? "")).hosts
             }
             guard store == "raft" || hosts.contains(where: { $0 == result.value(of: "node_address") }) else {
                 continue

@@ -62,7 +62,7 @@ enum PatroniMappings {
                 + "(operate/logical-replication.md); a physical slot of yours does not."),
         KeyMapping(
             .attention, "standby_cluster",
-            "Matriarch cannot follow a primary outside its cluster: promote this one before you move it."),
+            "Create a new cluster with standby_source, or promote this one before you move it."),
     ]
 
     /// Keys that both configurations may have.

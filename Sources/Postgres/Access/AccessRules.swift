@@ -47,6 +47,10 @@ package struct AccessRules {
     private init(
         _ configuration: ManagedConfiguration, _ instance: PostgresInstance, named: HostAddresses.Table = [:]
     ) throws {
+        var configuration = configuration
+        if configuration.isBorrowing, let stored = StoredSuperusers.names(in: instance).first {
+            configuration.credentials.adminRole = stored
+        }
         for name in configuration.credentials.roles where name.contains(where: { $0 == "\"" || $0.isNewline })
         {
             throw PostgresError.refused(
@@ -182,6 +186,7 @@ package struct AccessRules {
             "host  all,replication  \(replication)  \(ClientClasses.range)  reject",
         ]
         lines += Self.memberLines(configuration, login)
+        if configuration.isBorrowing { lines = Self.borrowedLines(configuration, login) }
         if let failure { lines += [Self.failureHeading + failure + ".", revisionLine] }
         let unaliased = Self.sources(configuration.unaliasedAddresses)
         if !unaliased.isEmpty {
@@ -212,7 +217,22 @@ package struct AccessRules {
             "host  replication  all  all  reject", "# People and applications.",
             "host  all  all  all  scram-sha-256",
         ]
-        return text(own + memberLines(configuration, login) + others)
+        guard configuration.isBorrowing else { return text(own + memberLines(configuration, login) + others) }
+        return text(borrowedLines(configuration, login) + ["local  all  all  scram-sha-256"] + others)
+    }
+
+    /// The agents of a standby cluster use roles of the source, which people and applications use too.
+    private static func borrowedLines(_ configuration: ManagedConfiguration, _ login: ReplicationLogin)
+        -> [String]
+    {
+        let role = quoted(configuration.credentials.replicationRole)
+        return [
+            heading,
+            "local  all,replication  \(quoted(configuration.credentials.adminRole))  peer map=\(map)",
+        ]
+            + sources(configuration.memberAddresses).map {
+                "\(login.kind)  replication  \(role)  \($0)  \(login.method)"
+            }
     }
 
     private static func memberLines(_ configuration: ManagedConfiguration, _ login: ReplicationLogin)

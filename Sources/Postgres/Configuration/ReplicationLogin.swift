@@ -14,7 +14,12 @@ struct ReplicationLogin {
         let stage = configuration.security?.tls ?? .off
         guard instance.replicationTLS(at: stage)?.isRequired == true else {
             kind = stage == .required ? "hostssl" : "host"
-            method = stage == .required ? "scram-sha-256 clientcert=verify-full" : "scram-sha-256"
+            // The role of a source may have an md5 password or none, and the source may change it.
+            let isBorrowed =
+                configuration.isBorrowing && configuration.security?.ownCertificates.isEmpty == true
+            let (strict, plain) =
+                isBorrowed ? ("cert", "md5") : ("scram-sha-256 clientcert=verify-full", "scram-sha-256")
+            method = stage == .required ? strict : plain
             identLines = ""
             return
         }

@@ -1,6 +1,7 @@
 internal import CPostgres
 internal import Glibc
 internal import Platform
+internal import Supervision
 
 extension Session {
     /// One row of an answer, or its end. It is valid only during the call that shows it.
@@ -24,6 +25,35 @@ extension Session {
                 guard PQgetisnull(result, 0, column) == 0 else { return nil }
                 return UnsafeRawBufferPointer(
                     start: PQgetvalue(result, 0, column), count: Int(PQgetlength(result, 0, column)))
+            }
+        }
+    }
+
+    /// Asks a walsender for the WAL at this position, and waits for the first of it. Drop the session then.
+    ///
+    /// - Throws: the server's refusal.
+    func tryStreaming(from position: Position, until deadline: Int64) throws(PostgresError) {
+        let doing = "streaming from \(position)"
+        guard PQsendQuery(connection, "START_REPLICATION \(position.lsn) TIMELINE \(position.timeline)") == 1,
+            PQflush(connection) == 0
+        else { throw broken(.lost, doing) }
+        var isCopying = false
+        while true {
+            var message: UnsafeMutablePointer<CChar>?
+            if isCopying, case let length = PQgetCopyData(connection, &message, 1), length != 0 {
+                defer { PQfreemem(message) }
+                if length > 0, message?.pointee == CChar(UInt8(ascii: "w")) { return }
+                isCopying = length > 0
+            } else if !isCopying, PQisBusy(connection) == 0 {
+                guard let result = PQgetResult(connection) else { return }
+                defer { PQclear(result) }
+                if PQresultStatus(result) == PGRES_FATAL_ERROR { throw error(of: result, doing) }
+                guard PQresultStatus(result) == PGRES_COPY_BOTH else { return }
+                isCopying = true
+            } else {
+                // A server without newer WAL sends nothing.
+                guard wait(for: Int16(POLLIN), until: deadline) else { return }
+                guard PQconsumeInput(connection) == 1 else { throw broken(.lost, doing) }
             }
         }
     }

@@ -111,6 +111,9 @@ package final class Session {
     var user: String { String(cString: PQuser(connection)) }
     var database: String { String(cString: PQdb(connection)) }
 
+    var isInRecovery: Bool {
+        PQparameterStatus(connection, "in_hot_standby").map { String(cString: $0) } == "on"
+    }
     var serverVersion: Int { Int(PQserverVersion(connection)) }
     package var version: PostgresVersion { PostgresVersion(major: serverVersion / 10_000) }
 

@@ -41,7 +41,8 @@ struct SpareLogin {
         let seen = (try? Files.readText(file))?.split(separator: "\n").map(String.init) ?? []
         var roles = seen
         // An adopted standby may have neither the agent's role nor the operator's yet.
-        let isAdopted = Files.exists(instance.data(KeptSettings.fileName))
+        let isAdopted = [KeptSettings.fileName, SourceSettings.marker].map(instance.data).contains(
+            where: Files.exists)
         let stored = isAdopted ? StoredSuperusers.names(in: instance) : []
         for role in [instance.operatorRole].compactMap(\.self) + stored
         where !roles.contains(role) && role != instance.adminRole { roles.append(role) }

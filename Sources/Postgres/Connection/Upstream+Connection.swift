@@ -18,8 +18,8 @@ extension Upstream {
             "host": address, "port": String(port), "user": role, "password": password,
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",
-            "options": SessionOptions.unprivileged(on: instance.version),
-        ].merging(ClientTLS(instance).parameters(tls)) { $1 }
+            "options": foreignParameters == nil ? SessionOptions.unprivileged(on: instance.version) : "",
+        ].merging(foreignParameters ?? ClientTLS(instance).parameters(tls)) { $1 }
     }
 
     /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password
@@ -28,13 +28,20 @@ extension Upstream {
         parameters(from: instance).filter { $0.key != "password" && $0.key != "options" }.asConnectionString
     }
 
+    /// Opens a connection of the replication protocol.
+    func replicationSession(from instance: PostgresInstance, until deadline: Int64) throws(PostgresError)
+        -> Session
+    {
+        try Session.open(parameters(from: instance).merging(["replication": "true"]) { $1 }, until: deadline)
+    }
+
     /// Opens a session in the database where the primary's agent has given the replication role its rights.
     func session(from instance: PostgresInstance, until deadline: Int64) throws(PostgresError) -> Session {
         let parameters = parameters(from: instance)
         func open(_ databases: [String]) throws(PostgresError) -> Session {
             try Session.open(parameters, inOneOf: databases, until: deadline) { $0 == .tooManyConnections }
         }
-        let session = try open(AgentDatabase.wellKnown)
+        let session = try open(parameters["dbname"].map { [$0] } ?? AgentDatabase.wellKnown)
         guard try AgentDatabase.isLimited(session, until: deadline) else { return session }
         do { return try open([AgentDatabase.spare]) } catch {
             // That agent has not left its database yet.

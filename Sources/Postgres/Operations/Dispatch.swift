@@ -54,6 +54,7 @@ extension OperationContext {
         case .makeRoom(let plan) where plan.source != nil:
             found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)
         case .makeRoom(let plan): try MakeRoom(plan: plan).run(in: self, survey: &found.diskSurvey)
+        case .surveySource(let plan): found.source = try SurveySource(plan: plan, context: self).run()
         case .upgrade(let plan): try UpgradeStep(plan: plan, context: self).run()
         }
         return .done

@@ -7,6 +7,16 @@ struct Initialize {
     let attempt: Term
     let credentials: Credentials
 
+    /// The server log and the agent's log often end up in one stream. `archive_mode` takes a restart, so it
+    /// is on before there is anything to archive to.
+    static let settings = """
+
+        log_line_prefix = 'postgres %m [%p] %q%u@%d %r '
+        archive_mode = on
+        archive_command = '\(ArchiveSettings.idleCommand)'
+
+        """
+
     func run(in context: OperationContext) throws {
         let instance = context.instance
         let doing = "running initdb in \(instance.dataDirectory)"
@@ -42,11 +52,7 @@ struct Initialize {
                 "-D", unfinished, "-U", credentials.adminRole, "--data-checksums", "--encoding=UTF8",
                 "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256",
             ], limit: 300, keepsLog: true)
-        // The server log and the agent's log often end up in one stream.
-        let prefix = "\nlog_line_prefix = 'postgres %m [%p] %q%u@%d %r '\n"
-        // `archive_mode` takes a restart, so it is on before there is anything to archive to.
-        let archiving = "archive_mode = on\narchive_command = '\(ArchiveSettings.idleCommand)'\n"
-        _ = try Files.append(unfinished + "/postgresql.conf", Array((prefix + archiving).utf8), mode: 0o600)
+        _ = try Files.append(unfinished + "/postgresql.conf", Array(Self.settings.utf8), mode: 0o600)
         try markBootstrap(in: unfinished)
         try Files.removeTree(instance.dataDirectory)
         try Files.renameDurably(unfinished, to: instance.dataDirectory)

@@ -73,6 +73,8 @@ public enum ProxyDirective: Hashable, Sendable {
 
     /// A hold for this reason outlasts the hold time. A proxy of release 0.2 takes it as any other.
     public static let patientReason = "PostgreSQL is being upgraded"
+    /// Waiting does not end a hold for this reason, so clients are refused at once.
+    public static let lastingReason = "this standby cluster takes no writes until `matriarch cluster promote`"
 
     public var target: ProxyTarget? {
         if case .route(let route) = self { route.target } else { nil }

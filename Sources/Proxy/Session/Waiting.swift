@@ -61,6 +61,9 @@ extension Session {
     func hold() {
         if packet.isCancel { return end() }
         if arrival != nil { return decline("the primary has changed") }
+        if worker.holdReason == ProxyDirective.lastingReason {
+            return refuse(.nowhere(worker.purpose, ProxyDirective.lastingReason))
+        }
         // A session that moves has its own deadline, and does not count as a new client.
         if holdUntil == nil, kept == nil {
             let limit = worker.options.holdLimit

@@ -20,6 +20,7 @@ extension Node {
     mutating func seekFounders(_ expected: Int) {
         var hello = FounderHello(member: ownRecord, expected: expected, isBlank: isBlank)
         hello.knowsSecurity = true
+        if settings.source != nil { hello.hasSource = true }
         if !settings.seeds.isEmpty {
             emit(.send(Envelope(cluster: nil, body: .founder(hello)), to: .everyone))
         }
@@ -42,7 +43,7 @@ extension Node {
     /// Where the primary region is not set, several regions may have enough founders. The region with the
     /// first member name bootstraps, and the others join.
     private func foundersKnown(_ expected: Int) -> [Member] {
-        let others = bootstrap.blankFounders(expecting: expected)
+        let others = bootstrap.blankFounders(expecting: expected, withSource: settings.source != nil)
         let known = ([ownRecord] + others).sorted { $0.id < $1.id }
         let first = known.first { one in known.count { $0.region == one.region } >= expected }
         let region = first?.region ?? settings.primaryRegion
@@ -86,6 +87,10 @@ extension Node {
             (document.security, document.hasPeerOperator) = (firstSecurity, true)
             (document.isTuned, document.diskReadOnlyAt) = (settings.wantsTuning, settings.diskReadOnlyAt)
             document.keepsSessions = settings.keepsSessions
+        }
+        if let login = settings.source {
+            document.source = StandbySource(login: login)
+            document.keepsOperatorPassword = !settings.namesOperatorPassword
         }
         let proposal = BootstrapProposal(document: document, proposer: me)
         bootstrap.agree(to: proposal)
@@ -187,5 +192,7 @@ extension Node {
         return
             "found \(founders.count) of the \(expected) nodes that bootstrap_expect asks for "
             + "in region \(home)"
+            + (bootstrap.isDivided(withSource: settings.source != nil)
+                ? "; standby_source must be set on all of them, or on none" : "")
     }
 }

@@ -13,7 +13,7 @@ extension Rule {
         why: "Each bootstrap attempt is recorded, so that its leftovers are never mistaken for data.",
         applies: { node in
             guard node.isLeader, node.raft.canPropose, let document = node.document,
-                document.systemIdentifier == nil
+                document.systemIdentifier == nil, document.source == nil
             else { return false }
             return document.founding != BootstrapAttempt(attempt: node.raft.term, member: node.me)
         },
@@ -89,6 +89,7 @@ extension Rule {
             if let why = node.postgres.report?.unusable ?? node.failureText, node.isBootstrapLeader {
                 return .wait(why)
             }
+            if let why = node.sourceWait { return .wait(why) }
             let who = node.document?.founding?.member.name ?? node.raft.leader?.name ?? "a leader"
             return .wait("waiting for \(who) to bootstrap the cluster")
         })

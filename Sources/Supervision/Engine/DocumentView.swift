@@ -29,6 +29,7 @@ final class DocumentView: Sendable {
     /// A member is tagged `replicatefrom`, or still streams as such a tag said.
     let hasCascades: Bool
     let hasZones: Bool
+    let followsSource: Bool
     let isReleased: Bool
     let diskLimit: Int?
     let upgrade: MajorUpgrade?
@@ -44,7 +45,10 @@ final class DocumentView: Sendable {
         isMember = mine != nil
         isWitness = mine?.kind == .witness
         primary = document?.primary
-        isPrimaryMine = mine != nil && document?.primary?.member == me
+        followsSource = document?.followsSource ?? false
+        // The leader of a standby cluster has never been primary.
+        let hasBeenPrimary = document?.source == nil || document?.primary?.epoch != 0
+        isPrimaryMine = mine != nil && document?.primary?.member == me && hasBeenPrimary
         lineage = document?.currentLineage
         hasOpenLineage = document?.hasOpenPrimary ?? false
         slots = others.map(\.slotName).sorted()
@@ -82,12 +86,15 @@ extension ClusterDocument {
         var configuration = ManagedConfiguration(
             synchronousStandbys: isPrimary ? synchronousStandbys(of: me) : .placeholder,
             memberAddresses: members.map(\.address).sorted(), slots: slots,
-            credentials: credentials, lease: lease, isPrimary: isPrimary,
+            credentials: workingCredentials, lease: lease, isPrimary: isPrimary,
             timeline: newest, history: newest.map { active.contains($0) ? active : [$0] + active })
         configuration.memberNames = members.map(\.id.name)
         configuration.unaliasedAddresses = unaliasedAddresses
         configuration.settings = postgresSettings
         (configuration.backup, configuration.hasPeerOperator) = (backup, hasPeerOperator)
+        (configuration.isBorrowing, configuration.keepsOperatorPassword) = (
+            source != nil, keepsOperatorPassword
+        )
         configuration.secondBackup = backups(.second)?.policy
         (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)
         (configuration.clusterID, configuration.security) = (clusterID, security)
@@ -97,17 +104,21 @@ extension ClusterDocument {
 
     /// - Parameter relay: the cascading standby to stream from; nil to stream from the primary.
     fileprivate func upstream(for member: Member, named name: String, from relay: Member?) -> Upstream? {
-        guard let primary, let source = relay ?? self.member(primary.member) else { return nil }
+        guard let primary, let source = relay ?? self.member(primary.member),
+            self.source == nil || source.id != member.id
+        else { return nil }
         return upstream(for: member, named: name, from: source, on: primary.timeline)
     }
 
     func upstream(for member: Member, named name: String, from source: Member, on timeline: Timeline)
         -> Upstream
     {
+        let credentials = workingCredentials
         var upstream = Upstream(
             member: source.id, address: source.address, port: source.postgresPort, applicationName: name,
             slot: member.slotName, role: credentials.replicationRole,
             password: credentials.replicationPassword, timeline: timeline)
+        upstream.isBorrowed = self.source != nil
         guard let security else { return upstream }
         upstream.formerPasswords = security.formerReplicationPasswords
         if security.tls.isUsed {

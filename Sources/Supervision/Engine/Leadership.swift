@@ -11,6 +11,7 @@ struct Leadership: Sendable {
     var promotion: Promotion
     var primary = PrimaryRun()
     var roll = Roll()
+    var source = SourceWatch()
     var relays = RelayWatch()
     /// Each member that is tagged `replicatefrom` counts as a region of its own here.
     var cascades = RelayWatch()

@@ -90,8 +90,7 @@ extension Node {
             slots.heard(beacon)
         }
         guard case .consensus(.append) = envelope.body, peers.heard(beacon, at: now) else { return }
-        let isJoining = store.data.state == .joining && jobs.foreground == nil && postgres.state == .standby
-        rejoin.heard(beacon, whileJoining: isJoining)
+        rejoin.heard(beacon, whileJoining: isJoiningAtRest)
         noteSlots(beacon)
         archiving.heard(beacon)
         for line in envelope.roster ?? [] where line.member != me {

@@ -35,7 +35,7 @@ extension Rule {
         _ change: @escaping @Sendable (inout ClusterDocument, Matter) -> String
     ) -> Rule {
         Rule(
-            name: name, why: why, applies: { $0.writesAsPrimary && find($0) != nil },
+            name: name, why: why, applies: { $0.maintainsCluster && find($0) != nil },
             action: { node in
                 guard var document = node.document, let payload = find(node) else { return .wait(nil) }
                 let text = change(&document, payload)

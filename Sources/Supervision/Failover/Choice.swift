@@ -222,6 +222,7 @@ extension Node {
         _ choice: (member: MemberID, position: Position), _ best: Position, _ document: ClusterDocument,
         _ promotion: Promotion
     ) -> String? {
+        if let lack = lackOfSourceWAL(at: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
         return "\(choice.member) is \(lag) bytes behind the last known WAL position, more than "

@@ -87,6 +87,10 @@ extension Node {
         if let unwrittenReason, !isLeader { return unwrittenReason }
         if let failedPromotion { return failedPromotion }
         if document.systemIdentifier == nil { return nil }
+        // The leader of a standby cluster can clone the source, but one that has the data goes first.
+        if document.followsSource, store.data.state != .valid, foreignSystem == nil, nextHead == nil {
+            return nil
+        }
         if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return foreign }

@@ -75,7 +75,7 @@ extension Node {
         guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
             return false
         }
-        if isHeldForUpgrade || mustUndo || mustInstall { return false }
+        if isHeldForUpgrade || mustUndo || mustInstall || view.followsSource { return false }
         // Before its first commit, a leader may freeze only if it can't be the primary that resumes.
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }

@@ -7,6 +7,7 @@ extension Node {
         _ frozen: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> String? {
         if holdsFinal(frozen, document) { return nil }
+        if let lack = lackOfSourceWAL(at: .zero, document) { return lack }
         let syncMembers = frozen.filter { !hasGoneBack($0.0, $0.1, document, promotion) }
         if syncMembers.contains(where: { isWholeOfLastPrimary($0.0, $0.1, document) }) { return nil }
         let holders = syncMembers.map(\.0) + branchedOff(before: syncMembers, document, promotion)
@@ -57,6 +58,7 @@ extension Node {
 
     /// Whether a frozen member has all the WAL that the previous primary wrote before its clean stop.
     private func holdsFinal(_ frozen: [(MemberID, Position)], _ document: ClusterDocument) -> Bool {
+        if let end = document.source?.end { return frozen.contains { $0.1.lsn >= end.lsn } }
         guard let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term,
             final.position.timeline == document.primary?.timeline
         else { return false }

@@ -36,6 +36,8 @@ public enum Command: Hashable, Codable, Sendable {
     case release(dryRun: Bool)
     /// Begin a major upgrade of Postgres, finish it or roll it back.
     case upgrade(request: UpgradeRequest)
+    /// Make a standby cluster an ordinary one.
+    case promoteCluster(dryRun: Bool, force: Bool)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -54,7 +56,8 @@ extension Command {
     var route: Route {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
-            .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release, .upgrade:
+            .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release, .upgrade,
+            .promoteCluster:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -54,6 +54,10 @@ public struct NodeSettings: Hashable, Sendable {
     public var wantsTuning = false
     public var diskReadOnlyAt: Int?
     public var keepsSessions = false
+    /// A cluster that this node bootstraps follows it, and a standby cluster that it leads takes it over.
+    public var source: SourceLogin?
+    /// The operator's password in `credentials` is not a random one.
+    public var namesOperatorPassword = false
     /// The access rules of adopted data, with which a cluster that this node bootstraps begins.
     public var adoptedAccess: AccessPolicy?
 

@@ -16,6 +16,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case checkpoint
     case archive
     case makeRoom = "make-room"
+    case surveySource = "survey-source"
     case prepareUpgrade = "prepare-upgrade"
     case convert
     case relink
@@ -42,7 +43,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
             .fetchWAL, .convert, .relink, .install, .undoUpgrade:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
-        case .checkpoint, .makeRoom: .checkpoint
+        case .checkpoint, .makeRoom, .surveySource: .checkpoint
         case .archive: .archive
         case .prepareUpgrade, .tendUpgrade, .tidyUpgrade: .upgrade
         }
@@ -67,6 +68,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .checkpoint: "running a checkpoint"
         case .archive: "archiving WAL"
         case .makeRoom: "freeing disk space"
+        case .surveySource: "asking the source"
         case .prepareUpgrade: "preparing the upgrade"
         case .convert: "running pg_upgrade"
         case .relink: "linking its files for the new version"
@@ -97,6 +99,7 @@ extension PostgresOrder {
         case .checkpoint: .checkpoint
         case .archive: .archive
         case .makeRoom: .makeRoom
+        case .surveySource: .surveySource
         case .upgrade(let plan): plan.step.kind
         }
     }
@@ -110,7 +113,7 @@ extension PostgresOrder {
         case .rewind(let plan): plan.source
         case .fetchWAL(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource:
             nil
         }
     }

@@ -45,6 +45,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case archive(ArchivePlan)
     /// Free the disk space that the agent can do without, and find what takes the rest.
     case makeRoom(RoomPlan)
+    /// On the leader of a standby cluster: look at the source, and see to the slot there.
+    case surveySource(SourceSurvey)
     /// One step of a major upgrade.
     case upgrade(UpgradePlan)
 }
@@ -71,6 +73,10 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var formerPasswords: [String] = []
     /// Nil while the members do not replicate with the agents' certificates.
     public var tls: TLS?
+    /// The role is that of a standby cluster's source. It may only be able to replicate.
+    public var isBorrowed = false
+    /// Set for that source itself: libpq's keywords, in place of those for a member.
+    public var foreignParameters: [String: String]?
 }
 
 public struct PromotionPlan: Hashable, Codable, Sendable {
@@ -154,6 +160,9 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     public var secondBackup: BackupPolicy?
     public var isTuned = false
     public var hasPeerOperator = false
+    /// The data is a source's, and has none of the cluster's roles.
+    public var isBorrowing = false
+    public var keepsOperatorPassword = false
     /// Applications' transactions are read-only, because a disk is nearly full.
     public var isReadOnly = false
     /// This member keeps as little WAL as it can.
@@ -193,6 +202,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var drainTime = Duration.zero
     /// After `archive`.
     public var archive: ArchiveOutcome?
+    /// After `surveySource`.
+    public var source: SourceView?
     /// After `tendSlots`: Postgres had given up WAL that was held for the archive.
     public var hasLostHold = false
     /// After `makeRoom`: what takes the disk space and what grows, for people.

@@ -76,6 +76,10 @@ extension Node {
             return "its matriarchd would archive no WAL for this cluster's backups: install Matriarch "
                 + "\(settings.agentVersion) there"
         }
+        if request.knowsSources != true, document.source != nil {
+            return
+                "its matriarchd knows no standby clusters: install Matriarch \(settings.agentVersion) there"
+        }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
                 "it was removed from this cluster. To join again, as a new member: stop matriarchd there, "

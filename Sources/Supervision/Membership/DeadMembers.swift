@@ -4,7 +4,7 @@ extension Rule {
     static let removeDead = Rule(
         name: "remove-dead",
         why: "Members that were unreachable for longer than dead_member_removal are removed.",
-        applies: { $0.writesAsPrimary && $0.nextDead != nil },
+        applies: { $0.maintainsCluster && $0.nextDead != nil },
         action: { node in
             guard let document = node.document, let dead = node.nextDead else { return .wait(nil) }
             return .removeDead(dead, document.changing(dead) { $0.isLeaving = true })
@@ -52,7 +52,7 @@ extension Node {
 
     /// Says once in a term why a dead member is not removed.
     mutating func tellKeptDead() {
-        guard settings.deadMemberRemoval != nil, writesAsPrimary, let document else { return }
+        guard settings.deadMemberRemoval != nil, maintainsCluster, let document else { return }
         let dead = deadMembers
         for member in leadership?.roll.foundDead(dead) ?? [] {
             guard let why = reasonToKeep(member, document) else { continue }

@@ -39,7 +39,7 @@ extension Node {
     private mutating func askToJoin() {
         var request = JoinRequest(member: ownRecord, systemIdentifier: postgres.report?.systemIdentifier)
         request.postgresMajor = settings.postgresMajor
-        request.knowsSecurity = true
+        (request.knowsSecurity, request.knowsSources) = (true, true)
         send(.join(request), to: .everyone)
     }
 

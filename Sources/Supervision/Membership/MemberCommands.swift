@@ -161,14 +161,14 @@ extension Node {
 
     mutating func judgeReinit(of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
-        if member == me || member == document.primary?.member {
+        if member == me || member == document.primary?.member, !view.followsSource {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
         }
         if record.kind == .witness { return .refused("\(member) is a \(record.kindName): it holds no data") }
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }
-        guard let heard = report(of: member)?.report, isReachable(member) else {
+        guard let heard = member == me ? ownReport() : report(of: member)?.report, isReachable(member) else {
             return .refused("\(member) is not reachable: start it first")
         }
         if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {

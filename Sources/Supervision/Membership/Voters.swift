@@ -36,7 +36,7 @@ extension Rule {
 
     static let finishVoters = Rule(
         name: "finish-voters", why: "A joint voter set is left as soon as it is committed.",
-        applies: { $0.writesAsPrimary && $0.document?.voters.isJoint == true },
+        applies: { $0.maintainsCluster && $0.document?.voters.isJoint == true },
         action: { node in
             guard let document = node.document, let voters = node.concludedVoters else { return .wait(nil) }
             return .propose(

@@ -58,6 +58,9 @@ public struct ClusterDocument: RegisterDocument {
         var hasPeerOperator: Bool?
         /// Nil while `proxy_sessions` is close.
         var keepsSessions: Bool?
+        var source: StandbySource?
+        /// Nil unless the cluster began as a standby cluster.
+        var keepsOperatorPassword: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -238,6 +241,16 @@ public struct ClusterDocument: RegisterDocument {
     public var keepsSessions: Bool {
         get { cell[0].keepsSessions ?? false }
         set { cell[0].keepsSessions = newValue ? true : nil }
+    }
+    /// Set in a standby cluster, until its first primary is open.
+    public var source: StandbySource? {
+        get { cell[0].source }
+        set { cell[0].source = newValue }
+    }
+    /// The operator's role keeps the password that it had at the source, until a rotation.
+    var keepsOperatorPassword: Bool {
+        get { cell[0].keepsOperatorPassword ?? false }
+        set { cell[0].keepsOperatorPassword = newValue ? true : nil }
     }
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? {

@@ -29,6 +29,7 @@ extension ClusterDocument {
     /// Opens the reserved lineage after its promotion has succeeded.
     func opening(_ timeline: Timeline, at switchLSN: LSN) -> ClusterDocument {
         var next = fulfillingOverride()
+        next.source = nil
         for index in next.lineages.indices where next.lineages[index].timeline == timeline {
             next.lineages[index].status = .open
             next.lineages[index].switchLSN = switchLSN

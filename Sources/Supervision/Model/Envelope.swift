@@ -74,6 +74,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var restarter: MemberID?
     /// Nil while the primary does not archive WAL, and from an agent of release 0.2.
     public var archive: ArchiveNews?
+    /// Nil unless the leader follows a source.
+    public var source: SourceStatus?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
     public var final: Position?
     /// With the release that ends a switchover; nil from an agent of release 0.3 or older.
@@ -145,6 +147,8 @@ public struct JoinRequest: Hashable, Codable, Sendable {
     public var postgresMajor: Int?
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
+    /// Nil from an agent before release 0.4, which would promote a member of a standby cluster.
+    public var knowsSources: Bool?
 }
 
 public struct JoinAnswer: Hashable, Codable, Sendable {
@@ -160,6 +164,8 @@ public struct FounderHello: Hashable, Codable, Sendable {
     public var expected: Int
     /// False for a node that has data or another cluster's state. Such a node does not bootstrap.
     public var isBlank: Bool
+    /// Nil unless it would bootstrap a standby cluster.
+    public var hasSource: Bool?
     /// Nil from an agent of release 0.2.
     public var knowsSecurity: Bool?
 }

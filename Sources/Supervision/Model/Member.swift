@@ -107,8 +107,12 @@ public struct Member: Hashable, Codable, Sendable {
     /// Slot names allow lower-case letters, digits and underscores only, at most 63; a hash keeps names apart
     /// that differ only in what had to be replaced.
     public static func slotName(for id: MemberID) -> String {
+        slotName(for: id, prefix: "matriarch_", distinctBy: id)
+    }
+
+    static func slotName(for id: MemberID, prefix: String, distinctBy other: MemberID) -> String {
         let safe = id.name.lowercased().map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" }
-        return "matriarch_" + String(safe.prefix(40)) + "_" + hash(of: id)
+        return prefix + String(safe.prefix(40)) + "_" + hash(of: other)
     }
 
     /// Postgres truncates an application_name at 63 bytes. Truncation could give two members, or two

@@ -6,8 +6,10 @@ extension Node {
     /// What the committed document says of this very instance.
     var myRecord: Member? { view.mine }
 
-    /// The current leader's beacon, unless it is older than a lease.
+    /// The current leader's beacon, unless it is older than a lease. The leader of a standby cluster has the
+    /// source's.
     var freshBeacon: Beacon? {
+        if followsSourceAsLeader { return sourceBeacon }
         guard let beacon = peers.beacon, beacon.beacon.term == raft.term, now - beacon.at < raft.timings.lease
         else {
             return nil

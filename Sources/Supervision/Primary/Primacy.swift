@@ -82,8 +82,12 @@ extension Node {
     /// The primary's slots, roles and settings follow the document. Clients may still have to wait for
     /// synchronous standbys that only a membership change can bring.
     var isConfigured: Bool {
-        writesAsPrimary && (postgres.applied?.isPrimary == true || leadership?.primary.openedAt != nil)
+        headsStandbyCluster
+            || writesAsPrimary && (postgres.applied?.isPrimary == true || leadership?.primary.openedAt != nil)
     }
+
+    /// This member changes the members, the voters and the rest of the document.
+    var maintainsCluster: Bool { writesAsPrimary || headsStandbyCluster }
 
     /// Nodes that may not know yet that the local Postgres died. They route new clients to it for one lease
     /// after the last beacon. Empty outside the quorum modes, which alone promise that what was read

@@ -105,7 +105,7 @@ extension Rule {
         name: "checkpoint-after-promotion",
         why: "pg_rewind and restarts need a checkpoint on the new timeline.",
         applies: { node in
-            node.isConfigured && node.jobs.checkpoint == nil
+            node.isConfigured && !node.view.followsSource && node.jobs.checkpoint == nil
                 && node.leadership?.primary.isCheckpointed == false
                 && node.postgres.report?.checkpointTimeline != node.document?.primary?.timeline
                 && node.mayTry(.checkpoint) && !node.isOpeningUnderWay

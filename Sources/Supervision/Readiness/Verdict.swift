@@ -6,7 +6,8 @@ extension Node {
     /// not share the machine with it.
     public var readinessPlan: ReadinessPlan? {
         guard let document, let mine = myRecord, isAlive, foreignSystem == nil, !isStopping,
-            isOpen || postgres.state == .standby && !isHeldFrozen && !isLeader, jobs.foreground == nil,
+            isOpen || postgres.state == .standby && !isHeldFrozen && (!isLeader || view.followsSource),
+            jobs.foreground == nil,
             jobs.background?.order.kind != .configure, document.switchover == nil,
             !document.isUpgradeUndecided, !isOpeningUnderWay
         else { return nil }

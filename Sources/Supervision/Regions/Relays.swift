@@ -27,7 +27,8 @@ extension Node {
 
     /// Notes at each step how far each relay is, and which members receive nothing from theirs.
     mutating func watchRelays() {
-        guard !view.relayRegions.isEmpty, isConfigured, let document, let end = postgres.report?.position?.lsn
+        guard !view.relayRegions.isEmpty, isConfigured, !view.followsSource, let document,
+            let end = postgres.report?.position?.lsn
         else { return }
         let flushed = document.relays.filter(isThere).map { (relay: $0, lsn: progress(of: $0)?.flushed) }
         let starving = starvingMembers

@@ -8,7 +8,7 @@ extension Node {
 
     /// Whatever the source, the clone becomes valid only by catching up with the primary.
     var cloneSource: Upstream? {
-        guard let source = view.joiningUpstream else { return nil }
+        guard let source = view.joiningUpstream else { return sourceUpstream }
         guard jobs.failureCount(of: .clone) < Node.offerLimit, let standby = offeredStandby else {
             return source
         }

@@ -76,7 +76,7 @@ extension Node {
             return "waiting for a report from \(offer), to clone from it"
         }
         guard isSourceReachable, !hasCloneTurn || isWALRemoved else {
-            return "waiting for a primary to clone from"
+            return sourceWait ?? "waiting for a primary to clone from"
         }
         let others = (freshBeacon?.copiers ?? []).filter { $0 != me && isNear($0) == isNear(me) }
         let names = others.map(\.name).joined(separator: " and ")

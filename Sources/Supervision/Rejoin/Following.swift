@@ -30,7 +30,9 @@ extension Rule {
         why: "A standby neither follows nor discards data until it has a heartbeat from the primary.",
         applies: { $0.postgres.report?.gate == .closed && !$0.hasPrimaryBeacon },
         action: { node in
-            .wait("no heartbeat from \(node.document?.primary?.member.name ?? "the primary") yet")
+            .wait(
+                node.sourceWait
+                    ?? "no heartbeat from \(node.document?.primary?.member.name ?? "the primary") yet")
         })
 
     static let aheadOfPrimary = Rule(
@@ -120,7 +122,8 @@ extension Rule {
         action: { node in
             if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
                 let advice = node.postgres.report?.unpromotable == nil ? Node.fullDiskAdvice : ""
-                return .wait(node.hasFullDisk ? "its disk is full" + advice : "not streaming yet")
+                return .wait(
+                    node.hasFullDisk ? "its disk is full" + advice : node.sourceWait ?? "not streaming yet")
             }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)
         })
@@ -170,12 +173,18 @@ extension Node {
     }
 
     var isAheadOfPrimary: Bool {
-        guard postgres.report?.gate == .closed, let settled = postgres.report?.settled,
+        if isPastSourceHistory { return true }
+        guard postgres.report?.gate == .closed, !followsSourceAsLeader,
+            let settled = postgres.report?.settled,
             let heard = peers.beacon,
             let theirs = heard.beacon.position, theirs.timeline == settled.timeline,
             document?.primary?.timeline == theirs.timeline, heard.beacon.isSource
         else { return false }
         return settled.lsn > theirs.lsn
+    }
+
+    var isJoiningAtRest: Bool {
+        store.data.state == .joining && jobs.foreground == nil && postgres.state == .standby
     }
 
     /// The standby streams, and has reached a position that the primary had after the clone or rewind.
@@ -191,7 +200,8 @@ extension Node {
     mutating func watchStream() {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
-            && freshBeacon?.opened == true && postgres.report?.streaming == false && !isWorkingOffDelay
+            && (freshBeacon?.opened == true || view.followsSource && !isLeader)
+            && postgres.report?.streaming == false && !isWorkingOffDelay
         guard health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now) else { return }
         let primary = document?.primary?.member.name ?? "the primary"
         guard health.isCutOff else {
@@ -207,7 +217,9 @@ extension Node {
     public var isStreaming: Bool { postgres.report?.streaming ?? false }
 
     /// Where this standby should stream from, and under which name.
-    var desiredUpstream: Upstream? { store.data.state == .valid ? view.upstream : view.joiningUpstream }
+    var desiredUpstream: Upstream? {
+        sourceUpstream ?? (store.data.state == .valid ? view.upstream : view.joiningUpstream)
+    }
 
     /// The standby is set to the desired upstream and name, by this agent's order or as found at its start.
     var streamsAsDesired: Bool {

@@ -50,10 +50,12 @@ extension Rule {
                     node.cloningRecord,
                     "WAL written outside the agent's control is not part of the cluster's history")
             }
+            let otherwise =
+                node.view.followsSource ? "a standby cluster rewinds nothing" : "has no known fork point"
             return .giveUp(
                 node.cloningRecord,
                 "its WAL ends at \(node.walEnd?.description ?? ""), is not part of the cluster's history "
-                    + "and \(reason ?? "has no known fork point")"
+                    + "and \(reason ?? otherwise)"
             )
         })
 }
@@ -63,7 +65,9 @@ extension Node {
     private static let rewindLimit = 3
 
     var hasDiverged: Bool {
-        guard postgres.report?.gate == .closed, let end = walEnd, let document else { return false }
+        guard postgres.report?.gate == .closed, let end = walEnd, let document, !isPastSourceHistory else {
+            return false
+        }
         if store.data.isStray == true || isOnLostBranch(end) { return true }
         switch document.standing(of: end) {
         case .diverged, .unknown: return true
@@ -98,7 +102,10 @@ extension Node {
     }
 
     var isWorthRewinding: Bool {
-        guard let divergence, jobs.failureCount(of: .rewind) < Node.rewindLimit else { return false }
+        // The role of a source has no right to read files.
+        guard let divergence, jobs.failureCount(of: .rewind) < Node.rewindLimit, !view.followsSource else {
+            return false
+        }
         // Postgres tells histories apart by the numbers of their timelines.
         return !isOnLostBranch(divergence.end) || document?.lineage(divergence.end.timeline) == nil
     }

@@ -22,6 +22,7 @@ struct Announcer: Sendable {
     /// Conditions for which one event says that they began, and for some another that they ended.
     enum Alarm: UInt8 {
         case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused, diskFilling, diskReadOnly
+        case sourceFails
 
         fileprivate var bit: UInt8 { 1 << rawValue }
     }

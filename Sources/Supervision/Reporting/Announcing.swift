@@ -48,6 +48,13 @@ extension Node {
             (beacon.slotLoader, beacon.restarter) = (slotLoader, restarter)
             beacon.archive = archiving.news
         }
+        if servesStandbyCluster {
+            (beacon.primary, beacon.position, beacon.isConfigured) = (
+                view.primary, postgres.report?.position, true
+            )
+            (beacon.copiers, beacon.slots) = (shareCloneTurns(), slots.own)
+        }
+        beacon.source = sourceStatus
         (beacon.opened, beacon.system) = (isOpen, systemToTell)
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable

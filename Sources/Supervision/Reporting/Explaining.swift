@@ -17,6 +17,7 @@ extension Node {
     }
 
     private func summary(_ status: StatusReport) -> String {
+        if let summary = status.sourceSummary { return "This is a standby cluster: " + summary }
         guard let primary = status.primary else {
             let last = document?.primary.map { "; the last one was \($0.member)" } ?? ""
             return "No member takes writes: \(me) knows of no primary" + last
@@ -101,6 +102,7 @@ extension Node {
             ]
         }
         if let silence = missingMajority(document) { return [silence] }
+        if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
         guard let leader = heardLeader else { return [election] + failedMembers(status) }
         return [opening(under: leader, document)] + failedMembers(status)

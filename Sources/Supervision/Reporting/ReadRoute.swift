@@ -27,7 +27,8 @@ extension Node {
     public func heardStandbys(besides nearest: Member?) -> [Member] {
         guard let document else { return [] }
         return document.members.filter { member in
-            member.kind == .data && member.id != nearest?.id && member.id != document.primary?.member
+            member.kind == .data && member.id != nearest?.id
+                && (member.id != document.primary?.member || view.followsSource)
                 && isReachable(member.id)
         }
     }

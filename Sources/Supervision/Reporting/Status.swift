@@ -30,7 +30,7 @@ extension Node {
         report.security = securityStatus(document)
         (report.archive, report.backup) = (archiving.news, document.backups(.first)?.status)
         report.secondBackup = document.backups(.second)?.status
-        report.primary = openPrimary?.name
+        (report.primary, report.source) = (openPrimary?.name, sourceStatus)
         if isOpen {
             report.writable = writableUntil.map { now < $0 } ?? false
             report.reason = report.reason ?? healthWarning ?? writesStandStill

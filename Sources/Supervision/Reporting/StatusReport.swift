@@ -140,6 +140,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     /// Nil until an operator sets backups up.
     public var backup: BackupStatus?
     public var secondBackup: BackupStatus?
+    /// Nil unless this is a standby cluster.
+    public var source: SourceStatus?
     /// Switchovers and restarts that wait for their time, the earliest first.
     public var scheduled: [ScheduledCommand]?
     /// Set while applications' writes are refused for lack of disk space.
@@ -160,6 +162,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case blockages = "blocked_by"
         case readOnly = "read_only"
         case secondBackup = "second_backup"
+        case source = "standby_source"
         case diskReadOnlyAt = "disk_read_only_at"
         case upgrade
     }
@@ -208,6 +211,7 @@ extension StatusReport {
         try keys.encode(readOnly, forKey: .readOnly)
         try keys.encodeIfPresent(diskReadOnlyAt, forKey: .diskReadOnlyAt)
         try keys.encode(upgrade, forKey: .upgrade)
+        try keys.encode(source, forKey: .source)
     }
 }
 
@@ -250,6 +254,20 @@ extension StatusReport.Line {
 }
 
 extension StatusReport {
+    /// What a standby cluster does, in a sentence; nil in any other.
+    public var sourceSummary: String? {
+        guard let source else { return nil }
+        guard let leader else { return "no member follows the source \(source.address)" }
+        if let failure = source.failure {
+            return "the source \(source.address) can't be followed: \(failure)"
+        }
+        let lag = source.lagBytes.map { ", \($0) bytes behind" } ?? ""
+        let verb = source.streaming ? "follows" : "does not stream yet from"
+        return "\(leader) \(verb) the source \(source.address)\(lag)"
+    }
+
+    public var followsSource: Bool { source.map { $0.streaming && $0.failure == nil } ?? false }
+
     /// Each repository, with the words that tell it from the other in a message.
     public var repositories: [(prefix: String, backup: BackupStatus)] {
         [backup, secondBackup].compactMap(\.self).map {

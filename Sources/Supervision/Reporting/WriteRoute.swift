@@ -15,6 +15,7 @@ extension Node {
 
     /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
     func currentRoute() -> Route? {
+        if view.followsSource { return .hold(reason: StandbySource.refusal) }
         let route = routeByPrimary()
         if case .hold = route, isWaitingForUpgrade { return .hold(reason: Route.upgradeReason) }
         return route

@@ -4,7 +4,7 @@ import Consensus
 extension Node {
     mutating func take(_ command: Command, _ request: RequestID) {
         switch command {
-        case .switchover, .signalSwitchover: requests.willBeRepeated(request)
+        case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
         default: break
         }
         switch command.route {
@@ -86,6 +86,7 @@ extension Node {
         switch (command, document) {
         case (.stop, _): return beginShutdown()
         case _ where isReleased: return .refused("the cluster is released")
+        case _ where view.followsSource && command.needsPrimary: return .refused(StandbySource.refusal)
         case (.forceQuorum(let region, let missing, let consent), _):
             return judgeNewGeneration(in: region, without: missing, consent)
         case (_, nil): return .tryAgain("no cluster yet")
@@ -106,6 +107,8 @@ extension Node {
         case (.release(let dryRun), let document?): return judgeRelease(dryRun: dryRun, document)
         case (.upgrade(let request), let document?): return judgeUpgrade(request, document)
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
+        case (.promoteCluster(let dryRun, let force), let document?):
+            return judgePromotion(dryRun: dryRun, force: force, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")
         }

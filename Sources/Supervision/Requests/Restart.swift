@@ -29,7 +29,7 @@ extension Node {
         if !isAlive { return "it does not run" }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
-        if isLeader { return isOpen ? nil : "it is not open as primary yet" }
+        if isLeader, !view.followsSource { return isOpen ? nil : "it is not open as primary yet" }
         return postgres.state == .standby ? nil : "it is \(postgres.state.rawValue)"
     }
 
@@ -37,7 +37,7 @@ extension Node {
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
         if restart.isStopOrdered, jobs.foreground == nil, isAlive,
-            isOpen || (isStreaming || isWorkingOffDelay) && !isLeader
+            isOpen || (isStreaming || isWorkingOffDelay) && !isLeader || servesStandbyCluster
         {
             requests.restartAnswered()
             if let settingsRefusal { return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker) }

@@ -140,6 +140,8 @@ public struct SlotCare: Hashable, Codable, Sendable {
     public var renewsFeedback = false
     /// Nil leaves the hold as it is, or absent.
     public var archiveHold: ArchiveHold?
+    /// This standby leads a standby cluster, and tells where its WAL begins as a primary does.
+    public var findsOldestWAL = false
 
     public init(_ physical: [SlotGoal]) { self.physical = physical }
 }

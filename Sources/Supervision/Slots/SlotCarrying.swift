@@ -104,7 +104,7 @@ extension Node {
     var slotCare: SlotCare {
         var care = SlotCare(slotGoals)
         care.standbys = awaitableStandbys
-        care.archiveHold = archiveHold
+        (care.archiveHold, care.findsOldestWAL) = (archiveHold, headsStandbyCluster)
         guard let theirs = heardSlots, let era = theirs.report.era, let own = slots.own else { return care }
         if !carriesSlots {
             // This member may no longer lead. Slot copies that never advance would hold WAL and catalog rows

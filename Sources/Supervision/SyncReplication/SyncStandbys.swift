@@ -204,7 +204,7 @@ extension Node {
     mutating func tellDurability() {
         guard isLeader, let durability = document?.durability,
             let last = syncReplication.changed(to: durability),
-            durability.isQuorum, !durability.isJoint,
+            durability.isQuorum, !durability.isJoint, document?.source == nil,
             last.current != durability.current || last.mode != durability.mode
         else { return }
         let names = durability.current.members.filter { $0 != me }.map(\.name).joined(separator: ", ")

@@ -56,7 +56,7 @@ struct RestartCommand: Subcommand {
     private func roll(_ tell: (String) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
         guard let before = poller.poll() else { return poller.code }
-        guard let primary = before.primary, before.writable else {
+        guard before.writable || before.followsSource else {
             return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
         let replicas = before.members.filter { $0.role == .replica }.map(\.name)
@@ -68,6 +68,7 @@ struct RestartCommand: Subcommand {
             let waited = wait { isHealthy(name, $0) }
             guard waited == .done else { return stopped(at: name, waited) }
         }
+        guard let primary = before.primary else { return .done }
         if !replicas.isEmpty {
             // A restarted replica must confirm its logical slots again, which may take longer than a
             // switchover waits. If none does in time, the refusal of the switchover gives the reason.

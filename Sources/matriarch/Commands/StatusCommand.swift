@@ -59,7 +59,9 @@ struct StatusCommand: Subcommand {
     /// - Parameter proofs: the members' own checks, which are newer than their lines in the status.
     static func faults(of report: StatusReport, _ proofs: [MemberCheck]? = nil) -> [String] {
         let why = report.blockage.map { ": \($0.reason)" } ?? ""
-        return (report.writable ? [] : ["the cluster is not writable\(why)"])
+        return
+            (report.writable || report.followsSource
+            ? [] : [report.sourceSummary ?? "the cluster is not writable\(why)"])
             + (report.readOnly.map { ["applications' writes are refused, since \($0)"] } ?? [])
             + report.members.flatMap { member -> [String] in
                 guard member.reachable else { return ["\(member.name) is unreachable"] }

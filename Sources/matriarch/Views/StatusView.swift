@@ -41,7 +41,9 @@ struct StatusView {
 
     var lines: [String] {
         var lines = summary + [""] + table
-        if screen.width != nil, !report.writable || !report.members.allSatisfy(isWell) {
+        if screen.width != nil,
+            !report.writable && !report.followsSource || !report.members.allSatisfy(isWell)
+        {
             lines += ["", screen.paint("Why, and what to do: matriarch explain", .faint)]
         }
         return lines
@@ -57,7 +59,7 @@ struct StatusView {
         var second = "Primary \(primary) (\(writable)), term \(report.term)"
         if let timeline = report.timeline { second += ", timeline \(timeline)" }
         if let left = report.leaseLeftMilliseconds { second += ", lease left \(StatusView.seconds(left))" }
-        lines += screen.hang(second, behind: "")
+        lines += screen.hang(report.sourceSummary.map { "Standby cluster: " + $0 } ?? second, behind: "")
         lines += screen.hang(synchronous + (report.paused ? ", " + paused : ""), behind: "")
         if report.leader == nil, report.document != nil {
             let warning =

@@ -1,6 +1,7 @@
 import Config
 import Consensus
 import Control
+import Platform
 import Supervision
 
 /// `matriarch checks`: collects every check from the members themselves.
@@ -15,16 +16,23 @@ final class ChecksHandler {
 
     private let node: any NodeView
     private let peers: PeerQuestions
+    private let loop: EventLoop
+    /// Until then a member that seems unreachable may only not have reported to this agent yet.
+    private let startupEnd = Deadline.after(.seconds(2))
     /// Nil on a witness.
     var watch: ReadinessWatch?
 
-    init(node: any NodeView, peers: PeerQuestions) {
-        (self.node, self.peers) = (node, peers)
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop, self.peers) = (node, loop, peers)
         peers.serve(PeerRequests.checks) { [unowned self] in own(Depth(rawValue: $0) ?? .known, $1) }
     }
 
     func take(_ call: ControlCall) {
         let all = node.status().members
+        guard all.allSatisfy(\.reachable) || Deadline.isPast(startupEnd) else {
+            loop.after(.milliseconds(50)) { [self] in take(call) }
+            return
+        }
         let members = all.filter { $0.name == call.arguments["node"] ?? $0.name }
         if let name = call.arguments["node"], members.isEmpty {
             return call.fail(.refused, notAMember(name, of: all.map(\.name)))

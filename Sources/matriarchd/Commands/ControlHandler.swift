@@ -39,12 +39,20 @@ final class ControlHandler: ControlServerDelegate {
 
     func stop() { server?.stop() }
 
+    /// The commands that would wait for a primary before they reach the leader.
+    private static let needingPrimary: Set<CommandID> = [
+        .failover, .regionMove, .accountRequest, .passwordRotate, .backupConfigure, .upgrade,
+    ]
+
     func control(
         _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
         let schedule = ScheduleRequest(call: call, node: node)
+        if node.document?.followsSource == true, Self.needingPrimary.contains(entry.id) {
+            return call.fail(.refused, StandbySource.refusal)
+        }
         switch entry.id {
         case .status: call.reply(DatedStatus(node.status()))
         case .checks: helpers.checks.take(call)
@@ -85,6 +93,9 @@ final class ControlHandler: ControlServerDelegate {
         case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments["dry-run"] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
         case .upgradeRollback: helpers.rollback.take(call)
+        case .clusterPromote:
+            call.submit(
+                .promoteCluster(dryRun: arguments["dry-run"] != nil, force: arguments["force"] != nil))
         case .release: call.submit(.release(dryRun: arguments["dry-run"] != nil))
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:

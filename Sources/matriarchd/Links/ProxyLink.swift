@@ -168,6 +168,7 @@ final class ProxyLink {
     private func order(_ route: Route) -> ProxyDirective? {
         switch route {
         case .hold(Route.upgradeReason): return .hold(reason: ProxyDirective.patientReason)
+        case .hold(StandbySource.refusal): return .hold(reason: ProxyDirective.lastingReason)
         case .hold(let reason): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
             return self.order(epoch, host, port, validUntil, cutAt: validUntil + lease)

@@ -40,7 +40,7 @@ struct Helpers {
             node: node, loop: loop, peers: peers, clients: clients, writeProbe: writeProbe)
         inquiries = Inquiries(node: node, loop: loop, peers: peers)
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
-        checks = ChecksHandler(node: node, peers: peers)
+        checks = ChecksHandler(node: node, loop: loop, peers: peers)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)

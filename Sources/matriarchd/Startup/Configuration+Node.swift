@@ -26,8 +26,26 @@ extension Configuration {
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
             throw StartError("the access rules of the adopted data can't be used: \(error)")
         }
+        settings.source = try sourceLogin()
+        settings.namesOperatorPassword =
+            operatorPassword != nil || operatorPasswordFile.map(Files.exists) == true
         renew(&settings)
         return settings
+    }
+
+    /// A missing file stops no start, since the cluster may have been promoted long ago.
+    private func sourceLogin() throws -> SourceLogin? {
+        guard let source = standbySource else { return nil }
+        let (key, file) = ("standby_source_password_file", standbySourcePasswordFile)
+        var text = source.password?.text ?? ""
+        if let file, Files.exists(file) {
+            text = try password(nil, file, key)
+        } else if let file {
+            Log.warning("\(key) does not exist", [("file", file)])
+        }
+        return SourceLogin(
+            hosts: zip(source.hosts, source.ports).map { SourceLogin.Host(address: $0, port: $1) },
+            role: source.user, password: text, parameters: source.parameters)
     }
 
     /// Sets what may change while the node runs, at the start and at each reload.

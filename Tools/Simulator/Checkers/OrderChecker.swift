@@ -14,7 +14,7 @@ struct OrderChecker: Checker {
         guard case .ordered(let machine, let order) = seen, let node = machine.agent.node else { return nil }
         switch order {
         case .follow(let upstream):
-            if isPull(upstream, by: machine, node, world) { return nil }
+            if isPull(upstream, by: machine, node, world) || isSource(upstream, of: node) { return nil }
             guard let document = node.committed, document.hasOpenPrimary,
                 document.primary?.member == upstream.member
                     || isRelay(upstream.member, for: machine, document)
@@ -38,16 +38,22 @@ struct OrderChecker: Checker {
             }
             return nil
         case .startStandby, .stop, .freeze, .configure, .tendSlots, .fetchSlots, .checkpoint, .archive,
-            .makeRoom, .upgrade:
+            .makeRoom, .upgrade, .surveySource:
             return nil
         }
     }
 
     private func promote(_ plan: PromotionPlan, _ node: Node, _ machine: Machine) -> String? {
         guard let lineage = node.committed?.currentLineage, lineage.timeline == plan.timeline,
-            lineage.status == .reserved, lineage.member == machine.id, lineage.epoch == node.term
+            node.committed?.followsSource == false, lineage.status == .reserved, lineage.member == machine.id,
+            lineage.epoch == node.term
         else { return "\(machine.id) promotes to timeline \(plan.timeline), which is not reserved for it" }
         return nil
+    }
+
+    /// Only the leader of a standby cluster takes anything from the source, and only until the promotion.
+    private func isSource(_ upstream: Upstream, of node: Node) -> Bool {
+        upstream.foreignParameters != nil && node.isLeader && node.committed?.followsSource == true
     }
 
     /// Whether the member is a cascading standby of the machine's region that does not stream from it.
@@ -79,7 +85,7 @@ struct OrderChecker: Checker {
         // A clone may come from a standby that is offered for it; both are of the open history.
         let isOffered = state == .cloning && document.member(source.member)?.isOfferedForClones == true
         guard document.hasOpenPrimary, document.primary?.timeline == source.timeline,
-            document.primary?.member == source.member || isOffered
+            document.primary?.member == source.member || isOffered || isSource(source, of: node)
         else { return "\(machine.id) is \(state) from \(source.member), which is no open primary" }
         let there = machine.postgres.directory
         // Data left by its own attempt to bootstrap may go once another member's became the cluster's.

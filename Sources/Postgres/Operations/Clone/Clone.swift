@@ -39,7 +39,9 @@ struct Clone {
         try checkSource()
         let version = try DataDirectory.binaryVersion(instance)
         let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
-        try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
+        if !plan.source.isBorrowed {
+            try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
+        }
         try context.cancellation.check(doing)
         // This comes first, because making room may remove the old data.
         saveDiverged()
@@ -52,7 +54,7 @@ struct Clone {
         try installer.removeUnfinished(spaces)
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
-        let bytes = try Self.bytes(of: plan.source, with: beside, in: context)
+        let bytes = plan.source.isBorrowed ? 0 : try Self.bytes(of: plan.source, with: beside, in: context)
         var restorer = plan.backup.flatMap {
             bytes < $0.leastBytes ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
         }
@@ -65,7 +67,11 @@ struct Clone {
                 try takeBackup(spaces)
                 try checkBackup()
             }
-            try fetchLinkedSettings(areLinks: restorer == nil)
+            if plan.source.foreignParameters != nil {
+                try SourceSettings(source: plan.source, context: context).write(
+                    into: instance.unfinishedDirectory)
+            }
+            if !plan.source.isBorrowed { try fetchLinkedSettings(areLinks: restorer == nil) }
             try grantGroupAccess(spaces)
         } catch {
             try installer.removeUnfinished(spaces)
@@ -142,7 +148,12 @@ struct Clone {
 
     /// The source's tablespaces outside its data directory. They are cloned to the same paths here.
     private func tablespaces() throws -> [Tablespace] {
-        let session = try context.openSession(at: plan.source)
+        let session: Session
+        do { session = try context.openSession(at: plan.source) } catch {
+            guard plan.source.isBorrowed else { throw error }
+            // pg_basebackup writes other tablespaces to their own paths, if those are empty.
+            return Tablespace.linked(from: instance.dataDirectory)
+        }
         let rows = try session.query(
             """
             select oid, pg_tablespace_location(oid) from pg_tablespace
@@ -204,9 +215,7 @@ struct Clone {
     /// Checks the source's system identifier and version. The identifier is checked again in the backup,
     /// because another system's data must never replace ours.
     private func checkSource() throws {
-        var parameters = plan.source.parameters(from: instance)
-        parameters["replication"] = "true"
-        let session = try Session.open(parameters, until: Deadline.after(.seconds(15)))
+        let session = try plan.source.replicationSession(from: instance, until: Deadline.after(.seconds(15)))
         let row = try session.command("IDENTIFY_SYSTEM", until: Deadline.after(.seconds(15))).first ?? []
         guard let text = row.first, let system = text.flatMap({ UInt64($0) }) else {
             throw PostgresError.refused(doing, "the source reports no system identifier")

@@ -13,8 +13,12 @@ struct Roles {
     func openMendingSession(_ credentials: Credentials?) throws -> Session {
         var session = try context.openSession()
         if Files.exists(instance.standbySignal) { return session }
+        // The first primary of a standby cluster makes its role before pg_hba names it.
         if let credentials, session.user != credentials.adminRole,
-            session.user != instance.localParameters["user"],
+            session.user == instance.localParameters["user"]
+        {
+            try bring(credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
+        } else if let credentials, session.user != credentials.adminRole,
             try bring(credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
@@ -87,7 +91,8 @@ struct Roles {
         let (credentials, marker) = (configuration.credentials, RoleMarker.text(configuration))
         let (role, before) = (credentials.operatorRole, known[credentials.adminRole]?.comment)
         if before == marker { return }
-        if before == RoleMarker.adoptedWithPassword,
+        if before == RoleMarker.adoptedWithPassword
+            || configuration.keepsOperatorPassword && known[role] != nil,
             configuration.security?.operatorPasswordRevision ?? 0 == 0
         {
             return try alter(session, "comment on role %I is %L", [credentials.adminRole, marker])

@@ -33,6 +33,7 @@ struct MaintainSlots {
             failure = failure ?? error
         }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
+        if care.findsOldestWAL { found?.oldestLog = try SlotInventory(context: context).oldestWAL(session) }
         if let failure { throw failure }
     }
 

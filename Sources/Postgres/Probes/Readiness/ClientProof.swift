@@ -32,7 +32,7 @@ struct ClientProof {
         _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         var faults: [ReadinessFault] = []
-        var isBarred = !Deadline.isPast(ownAddressBarredUntil)
+        var isBarred = !Deadline.isPast(ownAddressBarredUntil) || own.isBorrowed
         do throws(PostgresError) {
             if !isBarred {
                 try own.logIn(from: instance, databases: AgentDatabase(instance: instance).candidates)

@@ -1,22 +1,20 @@
-internal import Config
-
 /// A connection string of libpq, as keywords or as a URI. libpq's own parser quotes the string, and so its
 /// password, in its errors.
-struct Conninfo {
-    private var values: [String: String] = [:]
+package struct Conninfo {
+    private(set) var values: [String: String] = [:]
 
     /// Nil for a Unix socket, and for a list of hosts.
-    var host: String? {
+    package var host: String? {
         [values["host"], values["hostaddr"]].compactMap { $0 }.first { host in
             !host.isEmpty && !host.hasPrefix("/") && !host.contains { "@,".contains($0) }
         }
     }
 
-    var port: String? { values["port"].flatMap { $0.isEmpty ? nil : $0 } }
-    var user: String? { values["user"] }
+    package var port: String? { values["port"].flatMap { $0.isEmpty || $0.contains(",") ? nil : $0 } }
+    package var user: String? { values["user"] }
 
     /// Nil when libpq would refuse the string.
-    init?(_ text: String) {
+    package init?(_ text: String) {
         if let scheme = ["postgresql://", "postgres://"].first(where: text.hasPrefix) {
             guard read(uri: text.dropFirst(scheme.count)) else { return nil }
         } else {
@@ -55,15 +53,17 @@ struct Conninfo {
         var rest = uri
         if let at = rest.prefix(while: { $0 != "/" }).lastIndex(of: "@") {
             values["user"] = Self.decoded(rest[..<at].prefix { $0 != ":" })
+            values["password"] = rest[..<at].firstIndex(of: ":").map {
+                Self.decoded(rest[$0..<at].dropFirst())
+            }
             rest = rest[at...].dropFirst()
         }
         let server = rest.prefix { $0 != "/" && $0 != "?" }
         // A password with a slash in it would be taken for the port.
         if rest.prefix(while: { $0 != "?" }).contains("@") { return false }
-        if !server.contains(",") {
-            let address = Endpoint(String(server))
-            (values["host"], values["port"]) = (Self.decoded(address.hosts[...]), address.port)
-        }
+        let addresses = server.split(separator: ",").map { HostAndPort(String($0)) }
+        values["host"] = addresses.map { Self.decoded($0.hosts[...]) }.joined(separator: ",")
+        values["port"] = addresses.map { $0.port ?? "" }.joined(separator: ",")
         for pair in rest.drop(while: { $0 != "?" }).dropFirst().split(separator: "&") {
             let parts = pair.split(separator: "=", omittingEmptySubsequences: false)
             guard parts.count == 2 else { return false }
@@ -85,11 +85,11 @@ struct Conninfo {
 }
 
 /// `host`, `host:port` or `[v6]:port`. In Patroni's `listen` several hosts may share the port.
-struct Endpoint {
-    let hosts: String
-    let port: String?
+package struct HostAndPort {
+    package let hosts: String
+    package let port: String?
 
-    init(_ text: String) {
+    package init(_ text: String) {
         let colon = text.hasSuffix("]") ? nil : text.lastIndex(of: ":")
         hosts = text[..<(colon ?? text.endIndex)].filter { !"[] ".contains($0) }
         port = colon.map { text[$0...].dropFirst().trimmed }

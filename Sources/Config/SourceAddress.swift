@@ -1,0 +1,60 @@
+/// The value of `standby_source`: a connection string of libpq, with one host or several.
+public struct SourceAddress: Hashable, Sendable {
+    public var hosts: [String]
+    /// One for each host.
+    public var ports: [Int]
+    public var user: String
+    public var password: Secret?
+    /// The other keywords, which go to libpq as they are.
+    public var parameters: [String: String]
+
+    private static let passed = [
+        "application_name", "channel_binding", "dbname", "require_auth", "ssl_min_protocol_version",
+        "sslcert", "sslcrl", "sslkey", "sslmode", "sslrootcert", "sslsni",
+    ]
+    /// The agent finds the primary among the hosts itself.
+    private static let ignored = ["connect_timeout", "target_session_attrs", "replication"]
+    private static let mostHosts = 9
+
+    init(_ text: String) throws(Refusal) {
+        guard text.utf8.count <= 2000, var values = Conninfo(text)?.values else {
+            throw .bad("is not a connection string of at most 2000 bytes, such as 'host=db1 user=replicator'")
+        }
+        func list(_ key: String) -> [String] {
+            (values.removeValue(forKey: key) ?? "").split(separator: ",", omittingEmptySubsequences: false)
+                .map(\.trimmed)
+        }
+        let (hosts, ports) = (list("host"), list("port").map { $0.isEmpty ? 5432 : Int($0) ?? 0 })
+        guard hosts.count <= Self.mostHosts, !hosts.contains(where: { $0.isEmpty || $0.hasPrefix("/") })
+        else {
+            throw .bad("needs host=, with 1 to \(Self.mostHosts) names or addresses")
+        }
+        guard ports.count == 1 || ports.count == hosts.count, ports.allSatisfy((1...65535).contains) else {
+            throw .bad("needs one port from 1 to 65535, or one for each host")
+        }
+        (self.hosts, self.ports) = (hosts, hosts.indices.map { ports[min($0, ports.count - 1)] })
+        user = values.removeValue(forKey: "user") ?? "postgres"
+        password = values.removeValue(forKey: "password").map(Secret.init)
+        parameters = values.filter { !Self.ignored.contains($0.key) }
+        guard parameters.keys.allSatisfy(Self.passed.contains) else {
+            throw .bad(
+                "has a keyword other than host, port, user, password, \(Self.passed.joined(separator: ", "))")
+        }
+    }
+
+    /// Without the password.
+    var text: String {
+        let ports = ports.map(String.init).joined(separator: ",")
+        let rest = parameters.map { "\($0)=\($1)" }.sorted()
+        return (["host=\(hosts.joined(separator: ","))", "port=\(ports)", "user=\(user)"] + rest).joined(
+            separator: " ")
+    }
+}
+
+extension SettingKind where Value == SourceAddress {
+    static var connectionString: Self {
+        SettingKind(
+            allowed: "a connection string of libpq",
+            parse: { (text) throws(Refusal) -> SourceAddress in try SourceAddress(text) }, print: { $0.text })
+    }
+}

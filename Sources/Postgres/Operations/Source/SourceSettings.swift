@@ -1,0 +1,42 @@
+internal import Consensus
+internal import Platform
+internal import Supervision
+
+/// Gives the base backup of a standby cluster's source a configuration of its own. The source's may lie in
+/// /etc, and names that machine's files and its manager's commands.
+struct SourceSettings {
+    let source: Upstream
+    let context: OperationContext
+
+    /// Marks the data, which may lack the agent's role.
+    static let marker = "matriarch.source"
+    private static let asideSuffix = ".source"
+
+    /// What decides how statements behave, and what the WAL requires.
+    private static let taken = [
+        "timezone", "datestyle", "intervalstyle", "lc_monetary", "lc_numeric", "lc_time", "search_path",
+        "default_text_search_config", "default_transaction_isolation", "standard_conforming_strings",
+        "bytea_output", "wal_level", "track_commit_timestamp", "max_connections", "max_prepared_transactions",
+        "max_locks_per_transaction", "max_worker_processes",
+    ]
+
+    func write(into backup: String) throws {
+        let session = try source.replicationSession(from: context.instance, until: context.deadline)
+        let lines = try Self.taken.map { name in
+            let value = try session.command("SHOW \(name)", until: context.deadline).value ?? ""
+            return "\(name) = \(value.asSettingValue)\n"
+        }
+        for name in try Files.list(backup) where name.hasPrefix("matriarch") {
+            try Files.removeTree("\(backup)/\(name)")
+        }
+        for path in ["postgresql.conf", "postgresql.auto.conf"].map({ "\(backup)/\($0)" })
+        where Files.exists(path) {
+            try Files.move(path, to: path + Self.asideSuffix)
+        }
+        let text = "# As the source of this cluster had them.\n" + lines.joined() + Initialize.settings
+        try Files.replaceDurably(backup + "/postgresql.conf", Array(text.utf8))
+        for name in ["postgresql.auto.conf", Self.marker] {
+            try Files.replaceDurably("\(backup)/\(name)", [])
+        }
+    }
+}

@@ -1,0 +1,151 @@
+internal import Consensus
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// Looks at the source of a standby cluster by the replication protocol (docs/internals/standby-clusters.md).
+struct SurveySource {
+    let plan: SourceSurvey
+    let context: OperationContext
+    private var instance: PostgresInstance { context.instance }
+
+    private typealias Answer = (upstream: Upstream, session: Session, server: SourceView.Server)
+    private static let timeout = Duration.seconds(3)
+    private var deadline: Int64 { Deadline.after(Self.timeout) }
+
+    func run() throws -> SourceView {
+        var view = SourceView()
+        let local = context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil }
+        view.own = local?.position
+        let best = askHosts(doubts: &view.doubts)
+        if best?.server.isPrimary != true { view.shutdown = try shutdown() }
+        if local != nil {
+            view.mismatch = try Self.mismatch(by: try context.statusQuery.connected(until: deadline))
+        }
+        guard let (upstream, session, server) = best else { return view }
+        view.server = server
+        guard server.systemIdentifier == plan.systemIdentifier ?? server.systemIdentifier else { return view }
+        view.server?.forks = try forks(of: server.position.timeline, session)
+        let ours = try DataDirectory.binaryVersion(instance)
+        guard String(session.version.major) == ours else {
+            view.failure =
+                "it runs PostgreSQL \(session.version.major), and the programs in \(instance.binDirectory) "
+                + "are \(ours)"
+            return view
+        }
+        // Where the role may only replicate, the copy tells later.
+        if plan.systemIdentifier == nil, let other = try? upstream.session(from: instance, until: deadline) {
+            view.mismatch = try Self.mismatch(by: other)
+        }
+        guard local?.streaming != true, plan.systemIdentifier != nil else { return view }
+        do throws(PostgresError) {
+            try makeSlot(upstream.slot, session)
+            if let local, let own = local.position, local.gate == .open, !local.hasBacklog {
+                try session.tryStreaming(from: own, until: Deadline.after(.milliseconds(500)))
+            }
+        } catch { view.failure = "\(error)" }
+        return view
+    }
+
+    /// Of two primaries the one on the later timeline counts, and any of this system before another.
+    private func askHosts(doubts: inout [String]) -> Answer? {
+        var answers: [Answer] = []
+        for upstream in plan.hosts {
+            do { answers.append(try ask(upstream)) } catch {
+                // A refused connection proves that no Postgres listens there.
+                if error.kind != .unreachable || !error.message.contains("Connection refused") {
+                    doubts.append("\(error)")
+                }
+            }
+        }
+        func rank(_ server: SourceView.Server) -> (Int, Int, Timeline, LSN) {
+            let isOurs = server.systemIdentifier == plan.systemIdentifier
+            return (isOurs ? 1 : 0, server.isPrimary ? 1 : 0, server.position.timeline, server.position.lsn)
+        }
+        return answers.max { rank($0.server) < rank($1.server) }
+    }
+
+    private func ask(_ upstream: Upstream) throws(PostgresError) -> Answer {
+        var asking = upstream
+        asking.applicationName = "matriarch_survey"
+        let session = try asking.replicationSession(from: instance, until: deadline)
+        let row = try session.command("IDENTIFY_SYSTEM", until: deadline).first?.map { $0 ?? "" } ?? []
+        guard row.count >= 3, let system = UInt64(row[0]), let timeline = Timeline(row[1]),
+            let lsn = LSN(row[2])
+        else {
+            throw .refused("asking \(upstream.address)", "it names no WAL position")
+        }
+        let server = SourceView.Server(
+            host: .init(address: upstream.address, port: upstream.port), systemIdentifier: system,
+            position: Position(timeline: timeline, lsn: lsn), isPrimary: !session.isInRecovery)
+        return (upstream, session, server)
+    }
+
+    private func forks(of timeline: Timeline, _ session: Session) throws -> [TimelineFork] {
+        guard timeline > 1 else { return [] }
+        do {
+            let text = try session.command("TIMELINE_HISTORY \(timeline)", until: deadline).first?.last
+            return TimelineHistory(parsing: text.flatMap(\.self) ?? "").forks(leadingTo: timeline)
+        } catch {
+            // A server that was restored from a backup may lack the file.
+            guard error.state?.code == "58P01" else { throw error }
+            return []
+        }
+    }
+
+    /// The source's manager may have dropped the slot, and a new primary there lacks it.
+    private func makeSlot(_ name: String, _ session: Session) throws(PostgresError) {
+        do {
+            _ = try session.command("CREATE_REPLICATION_SLOT \(name) PHYSICAL RESERVE_WAL", until: deadline)
+        } catch {
+            guard error.state?.code == "42710" else { throw error }
+        }
+    }
+
+    /// The end of the local WAL, if a shutdown checkpoint ends there.
+    private func shutdown() throws -> Position? {
+        guard let report = context.statusQuery.look(), report.state == .standby, let end = report.position
+        else {
+            return nil
+        }
+        let size = try ControlData.read(instance).segmentBytes
+        // That record has less than 200 bytes. A segment that was switched ends with no record.
+        let (near, segment) = (end.lsn.bytes - 256, (end.lsn.bytes - 1) / size * size)
+        for start in Set([max(near, segment), near]).sorted(by: >) {
+            let names = [LSN(start), LSN(segment)].map {
+                WALNames.segment($0, timeline: end.timeline, segmentBytes: size)
+            }
+            let (_, output, _) = try ChildProcess.run(
+                instance.program("pg_waldump"),
+                ["-p", context.wal.path, "-s", "\(LSN(start))", "-e", "\(end.lsn)"] + names,
+                environment: PostgresInstance.plainEnvironment, until: deadline)
+            guard
+                let last = output.matches(
+                    of: #/(\d+), tx: +0, lsn: (\S+), prev \S+ desc: CHECKPOINT_SHUTDOWN /#
+                ).last,
+                let length = UInt64(last.1), let record = LSN(String(last.2))
+            else { continue }
+            if WALPages(segmentBytes: size).end(ofRecordAt: record, length: length) == end.lsn { return end }
+        }
+        return nil
+    }
+
+    /// PostgreSQL 14 records the version for collations only.
+    private static func mismatch(by session: Session) throws -> String? {
+        let question = """
+            select d.datname, coalesce(to_jsonb(d) ->> 'datcollversion', c.collversion) from pg_database d
+            left join pg_collation c on c.collprovider = 'c' and not to_jsonb(d) ? 'datcollversion'
+                and lower(replace(c.collcollate, '-', '')) = lower(replace(d.datcollate, '-', ''))
+            where d.datallowconn and coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') = 'c' order by 1
+            """
+        var buffer = [CChar](repeating: 0, count: 64)
+        confstr(Int32(_CS_GNU_LIBC_VERSION), &buffer, buffer.count)
+        let name = String(decoding: buffer.prefix { $0 != 0 }.map(UInt8.init), as: UTF8.self)
+        let ours = name.trimmingPrefix("glibc ")
+        let rows = try session.query(question, until: Deadline.after(timeout)).cells
+        guard let other = rows.first(where: { $0[1].map { $0 != ours } == true }) else { return nil }
+        return
+            "its database \(other[0] ?? "") sorts text by the C library \(other[1] ?? ""), and this machine "
+            + "has \(ours), so indexes would be wrong here: use the source's operating system"
+    }
+}

@@ -1,0 +1,191 @@
+import Consensus
+
+// The leader of a standby cluster follows the source as a standby follows its primary, and the other members
+// follow the leader (protocol: Standby clusters).
+
+extension Rule {
+    static let surveySource = Rule(
+        name: "survey-source", why: "The leader of a standby cluster asks the source where its WAL is.",
+        applies: { node in
+            node.followsSourceAsLeader && node.jobs.checkpoint == nil && node.mayTry(.surveySource)
+                && node.leadership?.source.isDue(isStreaming: node.isStreaming, at: node.now) == true
+        },
+        action: { node in
+            guard let document = node.document else { return .wait(nil) }
+            let hosts = document.source?.login.hosts.compactMap(document.upstream(at:)) ?? []
+            return .order(
+                .surveySource(SourceSurvey(hosts: hosts, systemIdentifier: document.systemIdentifier)))
+        })
+
+    static let recordSource = Rule(
+        name: "record-source",
+        why: "The members of a standby cluster must know its leader, and the source's timeline history.",
+        applies: { $0.followsSourceAsLeader && $0.raft.canPropose && $0.nextSourceRecord != nil },
+        action: { node in node.nextSourceRecord.map { .propose($0.document, $0.text) } ?? .wait(nil) })
+
+    static let passSourceOn = Rule(
+        name: "pass-source-on",
+        why: "The leader of a standby cluster makes way when its Postgres has failed.",
+        applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextHead != nil },
+        action: { .release(to: $0.nextHead, "Postgres on \($0.me) has failed") })
+
+    static let configureHead = Rule(
+        name: "configure-head",
+        why: "The leader of a standby cluster serves the others while the source is away.",
+        applies: { node in
+            node.headsStandbyCluster && node.postgres.state == .standby && Rule.configureStandby.applies(node)
+        },
+        action: { Rule.configureStandby.action($0) })
+}
+
+extension Node {
+    /// A look is trusted for this long, and a failure raises an alarm after it.
+    private static let sourceTimeout = Duration.seconds(15)
+
+    var followsSourceAsLeader: Bool { view.followsSource && isLeader }
+
+    /// This leader stands in the document where a primary would.
+    var headsStandbyCluster: Bool { followsSourceAsLeader && raft.hasOwnCommit && view.primary?.member == me }
+
+    /// The other members may stream from this one, and clone it.
+    var servesStandbyCluster: Bool {
+        headsStandbyCluster && store.data.state == .valid && postgres.state == .standby
+            && postgres.applied != nil
+            && postgres.report?.position?.timeline == view.primary?.timeline && !hasDiverged
+    }
+
+    fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || unwrittenReason != nil }
+
+    /// A voter that has valid data and may lead.
+    var nextHead: MemberID? {
+        document?.voters.all.first { id in
+            guard id != me, isReachable(id), let theirs = report(of: id)?.report else { return false }
+            return theirs.dataState == .valid && theirs.unfit == nil && theirs.state != .failed
+                && !failover.wasTransferred(to: id, within: raft.timings.lease * 10, at: now)
+        }
+    }
+
+    var sourceUpstream: Upstream? {
+        guard headsStandbyCluster, let host = leadership?.source.followed?.host else { return nil }
+        return document?.upstream(at: host)
+    }
+
+    /// The source's word, in place of a primary's beacon.
+    var sourceBeacon: Beacon? {
+        guard headsStandbyCluster, let look = leadership?.source.last, now - look.ended < Node.sourceTimeout,
+            let server = look.view.server, server.systemIdentifier == document?.systemIdentifier,
+            server.position.timeline == view.primary?.timeline
+        else { return nil }
+        var beacon = Beacon(term: raft.term, sequence: 0)
+        (beacon.primary, beacon.position, beacon.isConfigured) = (view.primary, server.position, true)
+        return beacon
+    }
+
+    /// This standby has followed the source to a timeline that the leader has yet to record.
+    var isPastSourceHistory: Bool {
+        view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0
+    }
+
+    fileprivate var nextSourceRecord: (document: ClusterDocument, text: String)? {
+        guard var document, let known = document.source?.login else { return nil }
+        if var login = settings.source {
+            if login.password.isEmpty { login.password = known.password }
+            if login != known {
+                document.source?.login = login
+                return (document, "standby_source is taken from the settings of \(me)")
+            }
+        }
+        if let primary = document.primary, primary.member != me || document.pendingOverride != nil {
+            document = document.fulfillingOverride()
+            document.primary?.member = me
+            return (document, "\(me) follows the source for the cluster")
+        }
+        guard let look = leadership?.source.last?.view, let server = look.server,
+            server.position.timeline > document.primary?.timeline ?? 0, objection(to: server) == nil,
+            document.systemIdentifier != nil || look.failure ?? look.mismatch == nil
+        else { return nil }
+        let timeline = server.position.timeline
+        document.systemIdentifier = server.systemIdentifier
+        document.beginHistory(on: timeline, after: server.forks, by: me, 0)
+        document.primary = PrimaryRecord(member: me, epoch: 0, timeline: timeline)
+        return (document, "the source \(server.host) is on timeline \(timeline)")
+    }
+
+    /// Why the cluster's data can't go on from this server.
+    private func objection(to server: SourceView.Server) -> String? {
+        guard let document, let system = document.systemIdentifier, let timeline = document.primary?.timeline
+        else { return nil }
+        guard server.systemIdentifier == system else {
+            return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
+        }
+        if server.position.timeline < timeline {
+            return "it is on timeline \(server.position.timeline), and was on \(timeline) before"
+        }
+        guard server.position.timeline > timeline else {
+            guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,
+                own.lsn > server.position.lsn
+            else { return nil }
+            return "its WAL ends at \(server.position.lsn), before this cluster's: it was restored"
+        }
+        // What the source has given up may be wanted, so an operator decides on more than a failover loses.
+        let reached = ([ownReport()] + peers.reports.map(\.report)).compactMap(\.position)
+            .filter { $0.timeline == timeline }.map(\.lsn).max()
+        let fork = server.forks.first { $0.parent == timeline || $0.child > timeline }?.lsn ?? .zero
+        guard let reached, fork.behind(reached) > document.maximumLagOnFailover, !isCloneAsked else {
+            return nil
+        }
+        return
+            "its timeline \(server.position.timeline) lacks \(fork.behind(reached)) bytes of this cluster's "
+            + "WAL. `matriarch reinit \(me)` gives those up and clones the source again"
+    }
+
+    /// Why the cluster does not follow the source, or should not be promoted.
+    private var sourceFailure: String? {
+        guard let look = leadership?.source.last?.view else { return nil }
+        guard let server = look.server else {
+            return look.doubts.isEmpty ? "Postgres does not run there" : look.doubts.joined(separator: "; ")
+        }
+        let advice = "; if the WAL is gone for good, `matriarch reinit \(me)` clones the source again"
+        let failure = look.failure.map { $0 + ($0.contains("has already been removed") ? advice : "") }
+        return objection(to: server) ?? failure ?? look.mismatch
+    }
+
+    /// Nil unless this is a standby cluster.
+    var sourceStatus: SourceStatus? {
+        guard view.followsSource, let document, let login = document.source?.login else { return nil }
+        if !isLeader, let told = freshBeacon?.source { return told }
+        let hosts = leadership?.source.followed.map { [$0.host] } ?? login.hosts
+        var status = SourceStatus(
+            address: hosts.map(\.description).joined(separator: ","), slot: document.sourceSlot)
+        guard isLeader else { return status }
+        (status.streaming, status.lagBytes) = (
+            isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
+        )
+        status.failure = sourceFailure?.bounded
+        return status
+    }
+
+    /// Why nothing comes from the source, for a rule that waits.
+    var sourceWait: String? {
+        sourceStatus?.failure.map { "the source can't be followed: \($0)" }
+    }
+
+    mutating func concludeSurvey(_ outcome: PostgresOutcome, begun: Instant) {
+        guard followsSourceAsLeader,
+            var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })
+        else { return }
+        if let failure = outcome.result.failure { found.doubts.append(failure) }
+        let system = document?.systemIdentifier
+        let lag = found.server.flatMap { server in
+            server.systemIdentifier == system ? outcome.report.replayed?.behind(server.position.lsn) : nil
+        }
+        leadership?.source.looked(.init(view: found, began: begun, ended: now, lagBytes: lag), for: system)
+        if let sourceBeacon { rejoin.heard(sourceBeacon, whileJoining: isJoiningAtRest) }
+        let failure = sourceFailure
+        leadership?.source.observe(isFailing: failure != nil, at: now)
+        let lasts = leadership?.source.failingSince.map { now - $0 >= Node.sourceTimeout } ?? false
+        guard lasts || failure == nil, announcer.changed(.sourceFails, isRaised: lasts) else { return }
+        guard let sourceWait else { return record(.streamsAgain, .notice, "\(me) follows the source again") }
+        record(.sourceFails, .alarm, sourceWait)
+    }
+}

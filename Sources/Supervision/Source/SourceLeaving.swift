@@ -1,0 +1,82 @@
+import Consensus
+
+// `matriarch cluster promote`: one commit ends the following, and an ordinary failover does the rest
+// (protocol: Standby clusters).
+
+extension Node {
+    mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
+        guard let source = document.source else { return .refused("this cluster is no standby cluster") }
+        guard source.end == nil else {
+            return CommandAnswer(verdict: .accepted, lines: ["the promotion has begun"])
+        }
+        if isPaused { return .refused("the cluster is paused: first run `matriarch resume`") }
+        guard store.data.state == .valid else {
+            return .refused("the leader \(me) \(store.data.state.condition)")
+        }
+        guard headsStandbyCluster, raft.canPropose, !document.voters.isJoint else {
+            return .tryAgain("another change of the cluster is being committed")
+        }
+        guard let look = leadership?.source.takeFreshView(at: now) else {
+            return .tryAgain("the source has not answered yet")
+        }
+        guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me) else {
+            return .tryAgain("the end of the WAL on \(me) is not known, or not in the source's history")
+        }
+        let losses = losses(ofLeavingAt: end, look)
+        guard force || losses.isEmpty else {
+            return .refused(
+                losses.joined(separator: "; ") + ". Shut the source down cleanly, or agree with --force")
+        }
+        let lines =
+            losses.map { "warning: " + $0 } + [
+                "the cluster leaves the source at \(end), and a member with that WAL is promoted",
+                "drop the slot \(document.sourceSlot) at the source if that runs again",
+            ]
+        if dryRun { return CommandAnswer(verdict: .accepted, lines: lines) }
+        var next = document
+        next.source?.end = end
+        next.durability.current = Durability.SyncSet([me])
+        let told = ["the cluster leaves the source at \(end) (asked by command)"] + losses
+        record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
+        drive(.propose(next))
+        return CommandAnswer(verdict: .accepted, lines: lines)
+    }
+
+    /// Empty only if the source has shut down cleanly, and this member has all its WAL.
+    private func losses(ofLeavingAt end: Position, _ look: SourceView) -> [String] {
+        var losses: [String] = []
+        if let server = look.server, server.isPrimary {
+            losses.append("the source \(server.host) still takes writes, and none of them will arrive here")
+        } else if look.shutdown == nil {
+            losses.append(
+                "the WAL here does not end with a shutdown of the source, whose last commits may be missing")
+        }
+        if let seen = leadership?.source.followed?.position, seen.lsn > end.lsn {
+            losses.append("at least \(end.lsn.behind(seen.lsn)) bytes of the source's WAL are missing here")
+        }
+        if look.server?.isPrimary != true {
+            losses += look.doubts.map { "the source may still take writes (\($0))" }
+        }
+        return losses + [look.mismatch].compactMap(\.self)
+    }
+
+    /// Why WAL that ends here is less than the cluster had when it left its source; nil when it is not.
+    func lackOfSourceWAL(at lsn: LSN, _ document: ClusterDocument) -> String? {
+        guard let end = document.source?.end, lsn < end.lsn else { return nil }
+        return "the source's WAL up to \(end) is missing: bring back a member that has it; \(Node.wayOut)"
+    }
+}
+
+extension Command {
+    /// Whether a standby cluster refuses it.
+    var needsPrimary: Bool {
+        switch self {
+        case .switchover, .callOff, .forceFailover, .backup, .schedule, .release, .upgrade,
+            .secure(.operatorPassword), .secure(.replicationPassword):
+            true
+        case .forceQuorum, .removeMember, .promoteVoter, .demoteVoter, .reinitialize, .restartPostgres,
+            .pause, .resume, .configure, .secure, .promoteCluster, .signalSwitchover, .stop:
+            false
+        }
+    }
+}

@@ -1,0 +1,53 @@
+import Consensus
+
+/// What the leader of a standby cluster has seen of the source in its term.
+struct SourceWatch: Sendable {
+    struct Look: Sendable {
+        let view: SourceView
+        let began: Instant
+        let ended: Instant
+        let lagBytes: UInt64?
+    }
+
+    /// The time between two looks while the leader streams, and while it does not.
+    private static let (calmInterval, busyInterval) = (Duration.seconds(5), Duration.seconds(1))
+    /// A look decides on a command only for this long.
+    private static let freshness = Duration.seconds(1)
+
+    private(set) var last: Look?
+    /// The last server that had this cluster's data. The gate stays open towards it while none answers.
+    private(set) var followed: SourceView.Server?
+    private(set) var failingSince: Instant?
+    /// Since when a command waits for a look.
+    private var askedAt: Instant?
+
+    func isDue(isStreaming: Bool, at now: Instant) -> Bool {
+        guard let last else { return true }
+        if let askedAt, last.began < askedAt { return true }
+        return now - last.ended >= (isStreaming ? Self.calmInterval : Self.busyInterval)
+    }
+
+    mutating func looked(_ look: Look, for system: UInt64?) {
+        last = look
+        guard let server = look.view.server, server.systemIdentifier == system ?? server.systemIdentifier
+        else {
+            return
+        }
+        followed = server
+    }
+
+    mutating func observe(isFailing: Bool, at now: Instant) {
+        failingSince = isFailing ? failingSince ?? now : nil
+    }
+
+    /// A view that was taken after an earlier call asked for it; nil while that is under way.
+    mutating func takeFreshView(at now: Instant) -> SourceView? {
+        if let askedAt, last.map({ $0.began < askedAt }) ?? true { return nil }
+        guard askedAt != nil, let last, now - last.ended < Self.freshness else {
+            askedAt = now
+            return nil
+        }
+        askedAt = nil
+        return last.view
+    }
+}

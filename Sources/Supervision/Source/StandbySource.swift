@@ -1,0 +1,120 @@
+import Consensus
+
+/// How a standby cluster reaches the primary that it follows.
+public struct SourceLogin: Hashable, Codable, Sendable {
+    public struct Host: Hashable, Codable, Sendable, CustomStringConvertible {
+        public var address: String
+        public var port: Int
+
+        public init(address: String, port: Int) { (self.address, self.port) = (address, port) }
+
+        public var description: String {
+            address.contains(":") ? "[\(address)]:\(port)" : "\(address):\(port)"
+        }
+    }
+
+    public var hosts: [Host]
+    public var role: String
+    public var password: String
+    /// Further keywords of libpq.
+    public var parameters: [String: String]
+
+    public init(hosts: [Host], role: String, password: String, parameters: [String: String] = [:]) {
+        (self.hosts, self.role, self.password, self.parameters) = (hosts, role, password, parameters)
+    }
+}
+
+/// What the document says of the source of a standby cluster (protocol: Standby clusters).
+public struct StandbySource: Hashable, Codable, Sendable {
+    public static let refusal = "a standby cluster takes no writes until `matriarch cluster promote`"
+
+    public var login: SourceLogin
+    /// Set when the cluster is being promoted. Its first primary must have the WAL up to here.
+    public var end: Position?
+}
+
+extension ClusterDocument {
+    /// No member may be promoted. `primary` names the leader, with the epoch 0, and the lineages are the
+    /// source's.
+    public var followsSource: Bool { source.map { $0.end == nil } ?? false }
+
+    /// The physical slot that the leader keeps at the source.
+    var sourceSlot: String {
+        Member.slotName(for: MemberID(clusterName), prefix: "standby_", distinctBy: MemberID(clusterID))
+    }
+
+    /// The data lacks the cluster's own roles until the promotion, so the members replicate as the source's.
+    var workingCredentials: Credentials {
+        guard let login = source?.login else { return credentials }
+        var borrowed = credentials
+        (borrowed.replicationRole, borrowed.replicationPassword) = (login.role, login.password)
+        return borrowed
+    }
+
+    func upstream(at host: SourceLogin.Host) -> Upstream? {
+        guard let login = source?.login else { return nil }
+        var upstream = Upstream(
+            member: MemberID("the source"), address: host.address, port: host.port,
+            applicationName: login.parameters["application_name"] ?? sourceSlot, slot: sourceSlot,
+            role: login.role, password: login.password, timeline: primary?.timeline ?? 0)
+        upstream.isBorrowed = true
+        upstream.foreignParameters = login.parameters.filter { $0.key != "application_name" }
+        return upstream
+    }
+}
+
+/// One look at the source.
+public struct SourceSurvey: Hashable, Codable, Sendable {
+    /// Each of its hosts.
+    public var hosts: [Upstream]
+    /// Nil before the first look has found it.
+    public var systemIdentifier: UInt64?
+}
+
+/// What a `SourceSurvey` has found.
+public struct SourceView: Hashable, Codable, Sendable {
+    public struct Server: Hashable, Codable, Sendable {
+        public var host: SourceLogin.Host
+        public var systemIdentifier: UInt64
+        public var position: Position
+        public var isPrimary: Bool
+        /// The history of its timeline, oldest first.
+        public var forks: [TimelineFork] = []
+
+        public init(host: SourceLogin.Host, systemIdentifier: UInt64, position: Position, isPrimary: Bool) {
+            (self.host, self.systemIdentifier) = (host, systemIdentifier)
+            (self.position, self.isPrimary) = (position, isPrimary)
+        }
+    }
+
+    /// The primary among the hosts, or else the standby with the most WAL.
+    public var server: Server?
+    /// The errors of the hosts that may run Postgres, for all that is known.
+    public var doubts: [String] = []
+    /// Why this member can't copy the server, or stream from it.
+    public var failure: String?
+    /// How this machine's C library differs from the source's.
+    public var mismatch: String?
+    /// The end of the local WAL before the hosts were asked.
+    public var own: Position?
+    /// Where the local WAL ends, if its last record is a shutdown checkpoint and no host is a primary.
+    public var shutdown: Position?
+
+    public init() {}
+}
+
+/// The leader's word on the source: part of its beacon, and the key `standby_source` of the status.
+public struct SourceStatus: Hashable, Codable, Sendable {
+    /// The host that is followed, or all while none has answered.
+    public var address: String
+    public var slot: String
+    public var streaming = false
+    /// How much WAL of the source the leader had not replayed at its last look.
+    public var lagBytes: UInt64?
+    public var failure: String?
+
+    private enum CodingKeys: String, CodingKey {
+        case address, slot, streaming, failure
+        case lagBytes = "lag_bytes"
+    }
+}

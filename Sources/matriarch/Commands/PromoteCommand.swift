@@ -1,0 +1,41 @@
+import Control
+import Platform
+import Supervision
+
+/// `matriarch cluster promote`.
+struct PromoteCommand: Subcommand {
+    /// How long the leader may take to ask the source, or to be elected.
+    private static let timeout = Duration.seconds(40)
+
+    let conversation: Conversation
+
+    func run() -> ExitCode {
+        let arguments = invocation.arguments.filter { ["dry-run", "force"].contains($0.key) }
+        if invocation.has("force"), !invocation.has("dry-run"), !invocation.has("yes") {
+            let (code, plan) = ask(arguments.merging(["dry-run": "true"]) { $1 })
+            guard let lines = plan?.answer.lines else { return code }
+            guard conversation.isAgreed(to: lines, asks: lines.contains { $0.hasPrefix("warning: ") }) else {
+                return .refused
+            }
+        }
+        let (code, accepted) = ask(arguments)
+        guard let accepted else { return code }
+        conversation.show(accepted)
+        guard !invocation.has("dry-run") else {
+            conversation.tell("Nothing was changed")
+            return .done
+        }
+        return ChangeCommand(conversation: conversation).watch("The cluster takes writes", \.writable)
+    }
+
+    /// The leader answers once it has had a fresh look at the source.
+    private func ask(_ arguments: [String: String]) -> (code: ExitCode, accepted: Conversation.Accepted?) {
+        let deadline = Deadline.after(Self.timeout)
+        while true {
+            let isLast = Deadline.isPast(deadline)
+            let reply = conversation.askForChange(arguments, willRetry: !isLast)
+            if reply.code != .tryAgain || isLast { return reply }
+            Deadline.pause(.milliseconds(30))
+        }
+    }
+}

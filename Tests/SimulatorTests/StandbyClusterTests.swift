@@ -1,0 +1,167 @@
+import Consensus
+import Simulator
+import Supervision
+import Testing
+
+/// A cluster that follows a primary elsewhere (protocol: Standby clusters).
+@Suite struct StandbyClusterTests {
+    private static let members: [MemberID] = ["a", "b", "c"]
+
+    enum Loss: CaseIterable {
+        case machine, agent, postmaster, guardian, network
+
+        func strike(_ member: MemberID, in cluster: Cluster) {
+            switch self {
+            case .machine: cluster.crash(member)
+            case .agent: cluster.killAgent(member)
+            case .postmaster: cluster.killPostmaster(member)
+            case .guardian: cluster.killGuard(member)
+            case .network: cluster.isolate(member)
+            }
+        }
+
+        func mend(_ member: MemberID, in cluster: Cluster) {
+            switch self {
+            case .machine: cluster.boot(member)
+            case .agent: cluster.startAgent(member)
+            case .network: cluster.heal()
+            case .postmaster, .guardian: break
+            }
+        }
+    }
+
+    private func created(seed: UInt64 = 1) -> Cluster {
+        Cluster(3, seed: seed) { ($0.hasSource, $0.synchronousMode) = (true, .automatic) }
+    }
+
+    /// - Returns: the leader.
+    @discardableResult
+    private func following(_ cluster: Cluster, at place: SourceLocation = #_sourceLocation) throws -> MemberID
+    {
+        cluster.run(within: .seconds(120)) { $0.head != nil && $0.document?.voters.current.count == 3 }
+        cluster.run(for: .seconds(3))
+        #expect(cluster.violation == nil, sourceLocation: place)
+        return try #require(cluster.head, "\(cluster.traceTail)", sourceLocation: place)
+    }
+
+    private func shutSourceDown(_ cluster: Cluster) {
+        cluster.stopSource()
+        cluster.run(for: .seconds(2))
+    }
+
+    private func expectPromoted(_ cluster: Cluster, at place: SourceLocation = #_sourceLocation) {
+        expectWhole(cluster, within: .seconds(120), sourceLocation: place)
+        #expect(cluster.document?.source == nil && cluster.lostWrites == 0, sourceLocation: place)
+        #expect(Self.members.allSatisfy(cluster.hasAllOfSource), sourceLocation: place)
+    }
+
+    @Test func itIsPromotedOnlyAfterACleanShutdownOfTheSource() throws {
+        let cluster = created()
+        let head = try following(cluster)
+        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("still takes writes") == true)
+        cluster.killSource()
+        cluster.run(for: .seconds(30))
+        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("may be missing") == true)
+        #expect(cluster.primary == nil)
+        cluster.startSource()
+        try following(cluster)
+        shutSourceDown(cluster)
+        cluster.isolate("source")
+        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("may still take writes") == true)
+        cluster.heal()
+        #expect(cluster.promoteCluster(at: head == "a" ? "b" : "a")?.verdict == .accepted)
+        expectPromoted(cluster)
+        #expect(cluster.acknowledgedWrites > 10 && cluster.clones == 3)
+    }
+
+    @Test func forceGivesUpALostSource() throws {
+        let cluster = created()
+        let head = try following(cluster)
+        cluster.crash("source")
+        let answer = cluster.promoteCluster(force: true, at: head)
+        #expect(answer?.verdict == .accepted && answer?.lines.first?.hasPrefix("warning: ") == true)
+        expectWhole(cluster, within: .seconds(60))
+    }
+
+    @Test(arguments: [0, 600] as [UInt64])
+    func itFollowsTheFailoversOfTheSource(_ lost: UInt64) throws {
+        let cluster = created()
+        try following(cluster)
+        for timeline in 2...3 as ClosedRange<Timeline> {
+            cluster.failOverSource(losing: lost)
+            cluster.run(within: .seconds(120)) { c in Self.members.allSatisfy { c.timeline($0) == timeline } }
+            try following(cluster)
+            #expect(Self.members.allSatisfy { cluster.timeline($0) == timeline }, "\(cluster.traceTail)")
+        }
+        #expect((cluster.clones == 3) == (lost == 0))
+        let head = try following(cluster)
+        shutSourceDown(cluster)
+        #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
+        expectWhole(cluster, within: .seconds(60))
+        #expect(Self.members.allSatisfy { cluster.timeline($0) == 4 && cluster.hasAllOfSource($0) })
+    }
+
+    @Test(arguments: Loss.allCases)
+    func aLostLeaderIsReplaced(_ loss: Loss) throws {
+        let cluster = created()
+        let head = try following(cluster)
+        loss.strike(head, in: cluster)
+        cluster.run(for: .seconds(20))
+        let streams = Self.members.contains { cluster.leads($0) && cluster.source(of: $0) == "source" }
+        #expect(streams && cluster.primary == nil, "\(cluster.traceTail)")
+        loss.mend(head, in: cluster)
+        try following(cluster)
+        #expect(cluster.clones == 3)
+    }
+
+    @Test(arguments: Loss.allCases, [0, 700, 2000, 3000, 5000])
+    func itsCreationSurvivesALoss(_ loss: Loss, _ milliseconds: Int) throws {
+        let cluster = created(seed: UInt64(milliseconds))
+        cluster.run(within: .seconds(60)) { Self.members.contains(where: $0.leads) }
+        let leader = try #require(Self.members.first(where: cluster.leads))
+        cluster.run(for: .milliseconds(milliseconds))
+        loss.strike(leader, in: cluster)
+        cluster.run(for: .seconds(15))
+        loss.mend(leader, in: cluster)
+        try following(cluster)
+    }
+
+    @Test(arguments: Loss.allCases, [0, 10, 30, 80, 150, 300])
+    func itsPromotionSurvivesALoss(_ loss: Loss, _ milliseconds: Int) throws {
+        for strikesLeader in [true, false] {
+            let cluster = created(seed: UInt64(milliseconds))
+            let head = try following(cluster)
+            let victim = strikesLeader ? head : head == "a" ? "b" : "a"
+            shutSourceDown(cluster)
+            #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
+            cluster.run(for: .milliseconds(milliseconds))
+            loss.strike(victim, in: cluster)
+            cluster.run(for: .seconds(20))
+            loss.mend(victim, in: cluster)
+            // The loss may have come before the commit.
+            if cluster.document?.followsSource == true {
+                cluster.run(for: .seconds(20))
+                #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
+            }
+            expectPromoted(cluster)
+        }
+    }
+
+    @Test func noMemberIsPromotedWithoutTheLastWALOfTheSource() throws {
+        let cluster = created()
+        let head = try following(cluster)
+        let others = Self.members.filter { $0 != head }
+        others.forEach { cluster.hangStorage($0) }
+        cluster.run(for: .seconds(3))
+        shutSourceDown(cluster)
+        try #require(!others.contains(where: cluster.hasAllOfSource))
+        #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
+        cluster.run(within: .seconds(1)) { $0.document?.followsSource == false }
+        cluster.crash(head)
+        others.forEach { cluster.hangStorage($0, false) }
+        cluster.run(for: .seconds(120))
+        #expect(cluster.primary.map(cluster.hasAllOfSource) != false)
+        cluster.boot(head)
+        expectPromoted(cluster)
+    }
+}

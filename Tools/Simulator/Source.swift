@@ -1,0 +1,102 @@
+import Consensus
+import Supervision
+
+/// The source of a standby cluster: a primary on a machine without agent or guard, which takes any login.
+extension Machine {
+    static let sourceName: MemberID = "source"
+    static let sourceLogin = SourceLogin(
+        hosts: [.init(address: "source.herd", port: 5432)], role: "replicator", password: "s")
+
+    var isSource: Bool { id == Machine.sourceName }
+
+    func startAsSource() {
+        if !hardware.isAlive { hardware.start() }
+        if postgres.directory == nil {
+            adopt(world.wal.create(timeline: 1), asStandby: true)
+            postgres.directory?.isAdopted = false
+        }
+        postgres.start(
+            asPrimary: true,
+            ManagedConfiguration(
+                synchronousStandbys: .none, memberAddresses: [], slots: [], credentials: settings.credentials,
+                lease: settings.lease, isPrimary: true))
+    }
+
+    /// Another server takes over at the source's address.
+    ///
+    /// - Parameter lost: how many bytes of WAL it lacks.
+    func failOverAsSource(losing lost: UInt64) {
+        postgres.closeStreams()
+        postgres.vanish()
+        guard let log = postgres.directory?.log else { return }
+        let kept = world.wal.whole(world.wal.prefix(of: log, upTo: LSN(log.end.bytes - lost)))
+        let promoted = world.wal.promote(kept, to: world.wal.timeline(of: log) + 1)
+        postgres.directory?.log = promoted
+        postgres.directory?.checkpointTimeline = world.wal.timeline(of: promoted)
+        startAsSource()
+    }
+}
+
+extension OrderLane {
+    func survey(_ plan: SourceSurvey) -> SourceView {
+        var view = SourceView()
+        guard let source = world.machine(Machine.sourceName), let theirs = source.postgres.directory else {
+            return view
+        }
+        let own = postgres.server?.phase == .standby ? postgres.directory?.log : nil
+        view.own = own.map(world.wal.position)
+        if !world.network.connects(machine.index, source.index, .replication) || !source.hardware.isRunning {
+            view.doubts = ["timed out"]
+        } else if source.postgres.isWritable {
+            view.server = SourceView.Server(
+                host: Machine.sourceLogin.hosts[0], systemIdentifier: theirs.systemIdentifier,
+                position: source.postgres.position, isPrimary: true)
+            view.server?.forks = world.wal.forks(leadingTo: theirs.log)
+        } else if source.postgres.isAlive {
+            view.doubts = ["the database system is starting or shutting down"]
+        }
+        if theirs.stoppedCleanly, own == theirs.log { view.shutdown = view.own }
+        return view
+    }
+}
+
+extension Cluster {
+    private var source: Machine { machine(Machine.sourceName) }
+
+    public func failOverSource(losing lost: UInt64 = 0) { source.failOverAsSource(losing: lost) }
+    public func killSource() { source.postgres.kill() }
+    public func startSource() { source.startAsSource() }
+    public func stopSource() { source.postgres.beginStop(bound: .seconds(60), leavingBehind: []) }
+
+    /// The member that streams from the source, once all others that run stream from it.
+    public var head: MemberID? {
+        let running = world.machines.filter { !$0.isSource && $0.hardware.isAlive }
+        guard let head = running.first(where: { self.source(of: $0.id) == source.id }),
+            running.allSatisfy({
+                dataState($0.id) == .valid && ($0 === head || self.source(of: $0.id) == head.id)
+            })
+        else { return nil }
+        return head.id
+    }
+
+    /// Whether the member has all WAL that the source has.
+    public func hasAllOfSource(_ member: MemberID) -> Bool {
+        guard let theirs = source.postgres.directory?.log, let mine = machine(member).postgres.directory?.log
+        else {
+            return false
+        }
+        return world.wal.contains(theirs, in: mine)
+    }
+
+    /// Asks until the leader has decided, as the command line does.
+    public func promoteCluster(force: Bool = false, at member: MemberID) -> CommandAnswer? {
+        for _ in 1...200 {
+            var answer: CommandAnswer?
+            world.ask(.promoteCluster(dryRun: false, force: force), of: machine(member)) { answer = $0 }
+            run(within: .seconds(6)) { _ in answer != nil }
+            if let answer, answer.verdict != .tryAgain { return answer }
+            run(for: .milliseconds(30))
+        }
+        return nil
+    }
+}
