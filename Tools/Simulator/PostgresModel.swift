@@ -110,7 +110,8 @@ final class PostgresModel {
 
     // MARK: life and death
 
-    func start(asPrimary: Bool, _ configuration: ManagedConfiguration) {
+    /// - Parameter configuration: nil where no agent runs.
+    func start(asPrimary: Bool, _ configuration: ManagedConfiguration?) {
         if directory?.isTorn == true { world.fail("torn data", "\(machine.id) starts what a rewind tore") }
         if upgrade?.stage.step.barsOldData == true {
             world.fail("torn data", "\(machine.id) starts data that pg_upgrade has worked on")
@@ -120,7 +121,7 @@ final class PostgresModel {
         directory?.stoppedCleanly = false
         directory?.hasStandbySignal = !asPrimary
         if !postmaster.isAlive { postmaster.start() }
-        let rule = configuration.synchronousStandbys
+        let rule = configuration?.synchronousStandbys ?? .none
         server = Server(asPrimary: asPrimary, rule: rule, isWaitPublished: rule != .none)
         machine.guardian.started(asPrimary: asPrimary)
         world.observe(.ruleChanged(machine))

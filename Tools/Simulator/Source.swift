@@ -1,5 +1,5 @@
-import Consensus
-import Supervision
+public import Consensus
+public import Supervision
 
 /// The source of a standby cluster: a primary on a machine without agent or guard, which takes any login.
 extension Machine {
@@ -15,11 +15,7 @@ extension Machine {
             adopt(world.wal.create(timeline: 1), asStandby: true)
             postgres.directory?.isAdopted = false
         }
-        postgres.start(
-            asPrimary: true,
-            ManagedConfiguration(
-                synchronousStandbys: .none, memberAddresses: [], slots: [], credentials: settings.credentials,
-                lease: settings.lease, isPrimary: true))
+        postgres.start(asPrimary: true, nil)
     }
 
     /// Another server takes over at the source's address.

@@ -53,8 +53,8 @@ extension RealPostgres {
             let local = "-h \(late.runtimeDirectory) -p 5433 -U matriarch_admin"
             let copy = try late.run([
                 "sh", "-c",
-                "\(late.postgresBin)/pg_dump \(local) -t treasure postgres | \(cluster.programs["matriarch"]) "
-                    + "--config \(late.configurationPath) connect -- postgres",
+                "\(late.postgresBin)/pg_dump \(local) -t treasure postgres | "
+                    + "\(cluster.programs["matriarch"]) --config \(late.configurationPath) connect -- postgres",
             ])
             #expect(try cluster.primary().value("select sum(worth) from treasure") == "7", "\(copy)")
             _ = try late.value("select pg_wal_replay_resume()")

@@ -74,7 +74,7 @@ extension RealPostgres {
             try cluster.until("the primary has removed \(needed)", within: Arena.timeout) {
                 _ = try primary.switchWAL()
                 _ = try primary.value("checkpoint")
-                return WALFiles(in: primary.dataDirectory).segments.allSatisfy {
+                return try WALFiles(in: primary.dataDirectory).segments.allSatisfy {
                     $0.suffix(16) > fork.suffix(16)
                 }
             }
