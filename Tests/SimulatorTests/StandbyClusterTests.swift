@@ -58,16 +58,16 @@ import Testing
     @Test func itIsPromotedOnlyAfterACleanShutdownOfTheSource() throws {
         let cluster = created()
         let head = try following(cluster)
-        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("still takes writes") == true)
+        #expect(cluster.promoteCluster(at: head)?.reason?.contains("still takes writes") == true)
         cluster.killSource()
         cluster.run(for: .seconds(30))
-        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("may be missing") == true)
+        #expect(cluster.promoteCluster(at: head)?.reason?.contains("may be missing") == true)
         #expect(cluster.primary == nil)
         cluster.startSource()
         try following(cluster)
         shutSourceDown(cluster)
         cluster.isolate("source")
-        #expect(cluster.promoteCluster(at: head)?.lines.first?.contains("may still take writes") == true)
+        #expect(cluster.promoteCluster(at: head)?.reason?.contains("may still take writes") == true)
         cluster.heal()
         #expect(cluster.promoteCluster(at: head == "a" ? "b" : "a")?.verdict == .accepted)
         expectPromoted(cluster)
@@ -145,6 +145,20 @@ import Testing
             }
             expectPromoted(cluster)
         }
+    }
+
+    @Test func anotherMemberIsPromotedForALeaderThatIsLost() throws {
+        let cluster = created()
+        let head = try following(cluster)
+        shutSourceDown(cluster)
+        cluster.ask(.promoteCluster(dryRun: true, force: false), of: head)
+        cluster.run(for: .milliseconds(200))
+        cluster.ask(.promoteCluster(dryRun: false, force: false), of: head)
+        try #require(cluster.run(within: .seconds(1)) { $0.document?.followsSource == false } != nil)
+        cluster.crash(head)
+        #expect(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil, "\(cluster.traceTail)")
+        cluster.boot(head)
+        expectPromoted(cluster)
     }
 
     @Test func noMemberIsPromotedWithoutTheLastWALOfTheSource() throws {

@@ -49,7 +49,7 @@ public final class Cluster {
 
     /// Whose Postgres takes writes from clients; nil when nobody's or when several do.
     public var primary: MemberID? {
-        let writable = world.machines.filter { $0.postgres.canAcknowledge }
+        let writable = world.machines.filter { $0.postgres.canAcknowledge && !$0.isSource }
         return writable.count == 1 ? writable[0].id : nil
     }
 

@@ -36,10 +36,22 @@ extension Node {
         var next = document
         next.source?.end = end
         next.durability.current = Durability.SyncSet([me])
+        if document.durability.mode == .automatic, mayBeginInQuorum(document) { next.durability.mode = .quorum }
         let told = ["the cluster leaves the source at \(end) (asked by command)"] + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
+    }
+
+    /// Mode `auto` would otherwise leave the first commits unprotected.
+    private func mayBeginInQuorum(_ document: ClusterDocument) -> Bool {
+        let standbys = document.members.count { member in
+            guard member.id != me, member.region == document.primaryRegion,
+                let report = freshReport(of: member.id)
+            else { return false }
+            return report.dataState == .valid && report.streaming && report.unfitForQuorum == nil
+        }
+        return settings.unfitForQuorum == nil && standbys >= 2
     }
 
     /// Empty only if the source has shut down cleanly, and this member has all its WAL.
