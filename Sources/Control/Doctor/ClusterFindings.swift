@@ -148,7 +148,7 @@ extension Explanation {
     public var zoneFindings: [Finding] {
         (zoneLosses ?? []).map { loss in
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
-            guard loss.outcome == .writesStop else { return Finding(.ok, "zones", text) }
+            guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
             let remedy = "have voters in three zones, and members that may lead in two"
             return Finding(.warning, "zones", text, remedy: remedy)
         }

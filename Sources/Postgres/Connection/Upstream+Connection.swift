@@ -19,7 +19,7 @@ extension Upstream {
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",
             "options": foreignParameters == nil ? SessionOptions.unprivileged(on: instance.version) : "",
-        ].merging(foreignParameters ?? ClientTLS(instance).parameters(tls)) { $1 }
+        ].merging(ClientTLS(instance).parameters(for: self)) { $1 }
     }
 
     /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password

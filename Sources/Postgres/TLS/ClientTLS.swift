@@ -53,6 +53,13 @@ struct ClientTLS {
         return own.merging(verifying) { $1 }
     }
 
+    /// The source of a standby cluster gets only the files that `standby_source` names, whatever HOME is.
+    func parameters(for upstream: Upstream) -> [String: String] {
+        guard let given = upstream.foreignParameters else { return parameters(upstream.tls) }
+        let unnamed = ["sslcert", "sslkey", "sslrootcert", "sslcrl"].map { ($0, files.absent) }
+        return given.merging(unnamed) { named, _ in named }
+    }
+
     func install(for upstream: Upstream) throws(PostgresError) {
         guard let keys = upstream.tls?.keys else { return }
         do { try install(keys, role: upstream.role) } catch {

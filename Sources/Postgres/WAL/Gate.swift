@@ -46,9 +46,7 @@ package struct Gate {
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
             "options=-cidle_session_timeout=0",
         ]
-        lines += (upstream.foreignParameters ?? ClientTLS(instance).parameters(upstream.tls)).map {
-            "\($0)=\($1)"
-        }.sorted()
+        lines += ClientTLS(instance).parameters(for: upstream).map { "\($0)=\($1)" }.sorted()
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
             throw PostgresError.refused("opening the gate", "the upstream's \(key) holds a line break")

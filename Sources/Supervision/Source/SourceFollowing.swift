@@ -8,6 +8,7 @@ extension Rule {
         name: "survey-source", why: "The leader of a standby cluster asks the source where its WAL is.",
         applies: { node in
             node.followsSourceAsLeader && node.jobs.checkpoint == nil && node.mayTry(.surveySource)
+                && node.nextSourceRecord == nil
                 && node.leadership?.source.isDue(isStreaming: node.isStreaming, at: node.now) == true
         },
         action: { node in

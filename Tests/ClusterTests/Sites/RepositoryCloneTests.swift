@@ -9,6 +9,10 @@ extension RealPostgres {
         .requiresCluster)
     struct RepositoryCloneTests {
         private static let sum = "select sum(n) from big"
+        private static let dropSlot = """
+            select pg_drop_replication_slot(slot_name) from pg_replication_slots
+            where not active and slot_name like 'matriarch\\_pg4%'
+            """
 
         @Test("A member is cloned there, fetches WAL there, is repaired by a delta, and falls back")
         func story() throws {
@@ -67,18 +71,16 @@ extension RealPostgres {
         /// A switchover in between puts a fork into the WAL that only the archive has.
         private func removeWAL(of member: ClusterNode, _ cluster: Cluster) throws {
             let needed = try cluster.primary().switchWAL()
-            try cluster.primary().order("config", "set", "max_slot_wal_keep_size=32MB", "wal_keep_size=0")
             try cluster.primary().order("switchover")
             let primary = try cluster.primary()
             let fork = try primary.switchWAL()
             try cluster.until("the primary has removed \(needed)", within: Arena.timeout) {
-                _ = try primary.switchWAL()
-                _ = try primary.value("checkpoint")
+                for _ in 1...4 { _ = try primary.switchWAL() }
+                _ = try primary.value(Self.dropSlot, "checkpoint")
                 return try WALFiles(in: primary.dataDirectory).segments.allSatisfy {
                     $0.suffix(16) > fork.suffix(16)
                 }
             }
-            try primary.order("config", "reset", "max_slot_wal_keep_size", "wal_keep_size")
         }
     }
 }

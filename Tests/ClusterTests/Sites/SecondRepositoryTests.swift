@@ -84,7 +84,7 @@ extension RealPostgres {
                 ("archive-push-queue-max=1GB", "none may be dropped"), ("repo2-retention-full=1", "--keep"),
                 ("repo1-azure-key=x", "--option-file"), ("compress-type", "KEY=VALUE"),
             ]
-            for (option, words) in refusals { try stage.refused(["--option", option], words, status: 2) }
+            for (option, words) in refusals { try stage.refused(["--option", option], words, status: 64) }
             told.append(try stage.refused(["--option", "compres-type=gz"], "compres-type"))
             told.append(try stage.refused(["--option", "compress-type=rar"], "rar"))
             #expect(try (told + stage.everythingTold()).first { $0.contains(secret) } == nil)
