@@ -147,6 +147,28 @@ import Testing
         }
     }
 
+    @Test(arguments: 1...20 as ClosedRange<UInt64>)
+    func itSurvivesRandomLossesOnBothSides(_ seed: UInt64) throws {
+        let cluster = created(seed: seed)
+        var random = SeededRandom(seed: seed)
+        for _ in 1...6 {
+            let loss = try #require(Loss.allCases.randomElement(using: &random))
+            let victims = Self.members.shuffled(using: &random).prefix(random.chance(0.3) ? 2 : 1)
+            victims.forEach { loss.strike($0, in: cluster) }
+            cluster.run(for: random.duration(upTo: .seconds(8)))
+            if random.chance(0.5) { cluster.failOverSource(losing: random.chance(0.5) ? 0 : 300) }
+            cluster.run(for: random.duration(upTo: .seconds(8)))
+            victims.forEach { loss.mend($0, in: cluster) }
+            cluster.run(for: random.duration(upTo: .seconds(12)))
+        }
+        cluster.run(for: .seconds(60))
+        let head = try following(cluster)
+        shutSourceDown(cluster)
+        #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
+        expectWhole(cluster, within: .seconds(120))
+        #expect(Self.members.allSatisfy(cluster.hasAllOfSource))
+    }
+
     @Test func anotherMemberIsPromotedForALeaderThatIsLost() throws {
         let cluster = created()
         let head = try following(cluster)

@@ -36,7 +36,9 @@ extension Node {
         var next = document
         next.source?.end = end
         next.durability.current = Durability.SyncSet([me])
-        if document.durability.mode == .automatic, mayBeginInQuorum(document) { next.durability.mode = .quorum }
+        if document.durability.mode == .automatic, mayBeginInQuorum(document) {
+            next.durability.mode = .quorum
+        }
         let told = ["the cluster leaves the source at \(end) (asked by command)"] + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
@@ -47,9 +49,9 @@ extension Node {
     private func mayBeginInQuorum(_ document: ClusterDocument) -> Bool {
         let standbys = document.members.count { member in
             guard member.id != me, member.region == document.primaryRegion,
-                let report = freshReport(of: member.id)
+                isReachable(member.id), let theirs = report(of: member.id)?.report
             else { return false }
-            return report.dataState == .valid && report.streaming && report.unfitForQuorum == nil
+            return theirs.dataState == .valid && theirs.streaming && theirs.unfitForQuorum == nil
         }
         return settings.unfitForQuorum == nil && standbys >= 2
     }

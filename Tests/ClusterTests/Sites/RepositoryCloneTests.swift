@@ -40,7 +40,7 @@ extension RealPostgres {
 
                 let file = try #require(try member.value("select pg_relation_filepath('big')"))
                 try Files.overwrite("\(member.dataDirectory)/\(file)", at: 0, with: [1, 2, 3, 4, 5, 6, 7, 8])
-                let reinit = { _ = try member.order("reinit", member.name, "--yes", within: .seconds(240)) }
+                let reinit = { _ = try member.order("reinit", member.name, within: .seconds(240)) }
                 try expect(member, in: cluster, logs: "only the files that differ", reinit)
 
                 try Tool.run(["chmod", "0", cluster.repository + "/backup"])

@@ -111,7 +111,7 @@ extension RealPostgres {
             try follow(pair.first)
             try untilTold("has already been removed")
             #expect(node.log().ranges(of: "event=clone ").count == 1)
-            try node.order("reinit", node.name, "--yes")
+            try node.order("reinit", node.name)
             try cluster.untilFollowing()
             try cluster.destroy()
         }

@@ -68,6 +68,11 @@ struct PromotionChecker: Checker {
             if answer.answer.unpromotable != nil, isWithinLag { continue }
             return "\(machine.id) is promoted at \(mine), and \(answer.from) was frozen at \(theirs)"
         }
+        // A standby cluster has acknowledged nothing itself, and owes all that it had of its source.
+        if let end = before.source?.end {
+            return mine.lsn < end.lsn
+                ? "\(machine.id) is promoted at \(mine), before the source's \(end)" : nil
+        }
         if before.durability.isQuorum { return countCopies(machine, answers, before, world) }
         let known =
             answers.compactMap(\.answer.lastPrimary).filter { isInHistory($0, of: nil, before) }.map(\.lsn)
