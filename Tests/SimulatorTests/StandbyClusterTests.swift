@@ -83,6 +83,25 @@ import Testing
         expectWhole(cluster, within: .seconds(60))
     }
 
+    @Test(arguments: [200, 1500, 3000], [false, true])
+    func aSourceThatIsLostRightAfterItsFailoverCanBeLeft(_ milliseconds: Int, _ losesLeader: Bool) throws {
+        let cluster = created()
+        let head = try following(cluster)
+        let others = Self.members.filter { $0 != head }
+        if losesLeader { others.forEach { cluster.hangStorage($0) } }
+        cluster.failOverSource()
+        cluster.run(for: .milliseconds(milliseconds))
+        cluster.crash("source")
+        if losesLeader { cluster.crash(head) }
+        others.forEach { cluster.hangStorage($0, false) }
+        cluster.run(for: .seconds(20))
+        #expect(cluster.promoteCluster(force: true, at: others[0])?.verdict == .accepted)
+        #expect(cluster.run(within: .seconds(60)) { $0.primary != nil } != nil)
+        if losesLeader { cluster.boot(head) }
+        expectWhole(cluster, within: .seconds(120))
+        #expect(cluster.timeline(head) > 2)
+    }
+
     @Test(arguments: [0, 600] as [UInt64])
     func itFollowsTheFailoversOfTheSource(_ lost: UInt64) throws {
         let cluster = created()

@@ -185,6 +185,7 @@ extension Stage {
         let wanted = command.has("background")
         let isMeant: (OrderKind) -> Bool = {
             if command.has("room") { return $0 == .makeRoom }
+            if command["source"] != nil { return $0 == .surveySource }
             if command.has("upgrade") { return $0.lane == .upgrade }
             return command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted
         }
@@ -215,6 +216,7 @@ extension Stage {
         tellGuardOfProcess(after: order, didFail: didFail)
         var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
+        outcome.source = try Words(command).sourceView()
         outcome.diskSurvey = command["survey"].map(spaced)
         if command.has("fits") { outcome.fitsClone = true }
         pending.append(.postgresFinished(job, outcome))

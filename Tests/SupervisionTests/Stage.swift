@@ -35,6 +35,7 @@ import Testing
 /// - `reload [setting=…]` with settings as in `start`; `sample [failing]` for the health checks,
 ///   `checks` what they answer
 /// - `switchover [to=]`, `stop`, `signal`, `disk slow|fast`, `run 500ms [hearing]`, `show`, `explain`
+/// - `start … [follows-source] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at the source
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()

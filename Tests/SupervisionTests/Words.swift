@@ -14,6 +14,7 @@ struct Words {
         "removed", "loan", "mode", "copies", "need", "copies-next", "need-next", "floor",
         "from", "word-for", "upgrade",
     ]
+    static let source = SourceLogin(hosts: [.init(address: "10.0.0.s", port: 5432)], role: "r", password: "p")
     private static let documentWords = ["reserved", "system-known", "paused"]
 
     static func changesDocument(_ word: String) -> Bool {
@@ -107,6 +108,11 @@ struct Words {
             document.overrides.append(
                 Override(.failover, target: MemberID(named), consent, term: 0, loss: []))
         }
+        if let location = command["backups"] {
+            let repository = BackupRepository(location: location, stanza: "herd")
+            document.backup = BackupPolicy(repository: repository, schedule: BackupSchedule())
+        }
+        if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("paused") { document.pause = Pause(since: .none) }
@@ -221,6 +227,7 @@ struct Words {
             seeds: seeds.map { PeerAddress(member: nil, host: "10.0.0.\($0)", port: 5501) },
             expected: try optional("expect"))
         settings.deadMemberRemoval = try command["dead-after"].map(duration)
+        settings.replayDelay = try command["delay"].map(duration)
         settings.hangFailover = command.has("hang-failover")
         settings.hangTimeout = try command["hang-timeout"].map(duration) ?? settings.hangTimeout
         settings.synchronousRegions = names("synchronous")?.map(\.name) ?? []
@@ -228,6 +235,19 @@ struct Words {
     }
 
     // MARK: reports
+
+    /// Of `source=2:0/500 [source-system=8]`. Timeline n began at 0/n00.
+    func sourceView() throws -> SourceView? {
+        guard let end = try command["source"].map(position) else { return nil }
+        var view = SourceView()
+        view.server = SourceView.Server(
+            host: Self.source.hosts[0], systemIdentifier: try optional("source-system") ?? 7, position: end,
+            isPrimary: true)
+        view.server?.forks = (1..<end.timeline).map {
+            TimelineFork(parent: $0, child: $0 + 1, lsn: LSN(UInt64($0 + 1) << 8))
+        }
+        return view
+    }
 
     func report(from known: PostgresReport, at now: Instant) throws -> PostgresReport {
         var report = known
@@ -257,6 +277,7 @@ struct Words {
         }
         if let text = command["replayed"] { report.replayed = LSN(text) }
         report.hasReplayedAll = command.has("exhausted")
+        report.hasBacklog = command.has("backlog")
         report.awaitsLog = command.has("awaits-log")
         report.isBelowRequirements = command.has("below")
         report.hasDrifted = command.has("drifted")

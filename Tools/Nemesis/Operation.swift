@@ -50,7 +50,7 @@ struct Operation: Sendable {
 
     static let all =
         settings + rules + rotations + certificates + backups + disks + versions + members + quietFaults
-        + sites
+        + SiteOperations.all
 
     /// Those that a run asks for and this machine can do; it says which it leaves out.
     ///

@@ -40,7 +40,7 @@ extension OrderLane {
             return view
         }
         let own = postgres.server?.phase == .standby ? postgres.directory?.log : nil
-        view.own = own.map(world.wal.position)
+        (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
         if !world.network.connects(machine.index, source.index, .replication) || !source.hardware.isRunning {
             view.doubts = ["timed out"]
         } else if source.postgres.isWritable {

@@ -179,7 +179,9 @@ struct Refusal: Equatable {
             }
         return Refusal(
             kind: kind, state: "57P03", message: "the cluster has no \(what) at the moment: \(reason)",
-            hint: "Try again; the connection goes to \(next) as soon as there is one.")
+            hint: reason == ProxyDirective.lastingReason
+                ? "The port for reads, 5434 by default, is open."
+                : "Try again; the connection goes to \(next) as soon as there is one.")
     }
 
     /// This is the error that Postgres itself sends when it is shut down.

@@ -121,6 +121,7 @@ extension Node {
     }
 
     mutating func becomeJoining() {
+        rejoin.copied()
         var record = store.data
         record.state = .joining
         record.divergence = nil

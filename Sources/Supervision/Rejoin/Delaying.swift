@@ -22,9 +22,12 @@ extension Rule {
 }
 
 extension Node {
+    /// A fresh copy has no past to keep, and would not stream for as long as the delay lasts.
+    var replayDelay: Duration? { rejoin.isFreshCopy ? nil : settings.replayDelay }
+
     /// This delayed standby receives nothing, and that is in order.
     var isWorkingOffDelay: Bool {
-        settings.replayDelay != nil && postgres.state == .standby && postgres.report?.hasBacklog == true
+        replayDelay != nil && postgres.state == .standby && postgres.report?.hasBacklog == true
     }
 
     /// Whether the timelines of the local WAL mean what the document says.
@@ -32,7 +35,7 @@ extension Node {
 
     /// Where the history leaves each former timeline.
     var forksToCut: [Position] {
-        guard settings.replayDelay != nil, hasKnownHistory, let document else { return [] }
+        guard replayDelay != nil, hasKnownHistory, let document else { return [] }
         return document.activeLineages.compactMap { lineage in
             lineage.parent.flatMap { parent in lineage.switchLSN.map { Position(timeline: parent, lsn: $0) } }
         }

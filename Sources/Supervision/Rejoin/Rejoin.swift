@@ -7,6 +7,8 @@ struct Rejoin: Sendable {
     private(set) var mark: (term: Term, position: Position)?
     /// This agent wrote "rewinding" into the data record, and no byte of the data has changed yet.
     private(set) var isRewindAhead = false
+    /// This agent has cloned or rewound the data, which is not valid yet.
+    private(set) var isFreshCopy = false
     /// On the primary. The turns outlive a term, as the clones do.
     var cloneTurns = CloneTurns()
 
@@ -18,5 +20,7 @@ struct Rejoin: Sendable {
     }
 
     mutating func dataGivenUp(for state: DataState) { isRewindAhead = state == .rewinding }
+    mutating func copied() { isFreshCopy = true }
+    mutating func observe(_ state: DataState) { if state == .valid { isFreshCopy = false } }
     mutating func rewindEnded() { isRewindAhead = false }
 }

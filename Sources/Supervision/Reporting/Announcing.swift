@@ -10,6 +10,7 @@ extension Node {
         watchReadiness()
         tellOfDiskSpace()
         watchStream()
+        rejoin.observe(store.data.state)
         alarmOnUnusableData()
         watchFailures()
         tellDurability()

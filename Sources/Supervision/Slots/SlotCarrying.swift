@@ -104,7 +104,8 @@ extension Node {
     var slotCare: SlotCare {
         var care = SlotCare(slotGoals)
         care.standbys = awaitableStandbys
-        (care.archiveHold, care.findsOldestWAL) = (archiveHold, headsStandbyCluster)
+        care.archiveHold = archiveHold
+        care.findsOldestWAL = headsStandbyCluster
         guard let theirs = heardSlots, let era = theirs.report.era, let own = slots.own else { return care }
         if !carriesSlots {
             // This member may no longer lead. Slot copies that never advance would hold WAL and catalog rows

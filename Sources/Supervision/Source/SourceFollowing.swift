@@ -101,7 +101,7 @@ extension Node {
             document.primary?.member = me
             return (document, "\(me) follows the source for the cluster")
         }
-        guard let look = leadership?.source.last?.view, let server = look.server,
+        guard let look = leadership?.source.last?.view, let server = newestHistory(in: look),
             server.position.timeline > document.primary?.timeline ?? 0, objection(to: server) == nil,
             document.systemIdentifier != nil || look.failure ?? look.mismatch == nil
         else { return nil }
@@ -109,7 +109,18 @@ extension Node {
         document.systemIdentifier = server.systemIdentifier
         document.beginHistory(on: timeline, after: server.forks, by: me, 0)
         document.primary = PrimaryRecord(member: me, epoch: 0, timeline: timeline)
-        return (document, "the source \(server.host) is on timeline \(timeline)")
+        return (document, "the source is on timeline \(timeline)")
+    }
+
+    /// Postgres follows a promotion of its upstream by itself, and the source may be lost before the next look.
+    private func newestHistory(in look: SourceView) -> SourceView.Server? {
+        guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
+            store.data.state == .valid,
+            let system = document?.systemIdentifier, let host = document?.source?.login.hosts.first
+        else { return look.server }
+        var server = SourceView.Server(host: host, systemIdentifier: system, position: own, isPrimary: false)
+        server.forks = look.ownForks
+        return server
     }
 
     /// Why the cluster's data can't go on from this server.

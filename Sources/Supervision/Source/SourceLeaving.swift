@@ -4,6 +4,10 @@ import Consensus
 // (protocol: Standby clusters).
 
 extension Node {
+    /// A member that is away may have followed the source to timelines that the leader has never seen. A forced
+    /// promotion leaves this many numbers out.
+    private static let unseenTimelines: Timeline = 10
+
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
         guard let source = document.source else { return .refused("this cluster is no standby cluster") }
         guard source.end == nil else {
@@ -35,6 +39,7 @@ extension Node {
         if dryRun { return CommandAnswer(verdict: .accepted, lines: lines) }
         var next = document
         next.source?.end = end
+        if !losses.isEmpty { next.maximumTimeline += Node.unseenTimelines }
         next.durability.current = Durability.SyncSet([me])
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum

@@ -58,7 +58,8 @@ extension ClusterDocument {
             applicationName: login.parameters["application_name"] ?? sourceSlot, slot: sourceSlot,
             role: login.role, password: login.password, timeline: primary?.timeline ?? 0)
         upstream.isBorrowed = true
-        upstream.foreignParameters = login.parameters.filter { $0.key != "application_name" }
+        upstream.foreignParameters = login.parameters
+        upstream.foreignParameters?["application_name"] = nil
         return upstream
     }
 }
@@ -97,6 +98,8 @@ public struct SourceView: Hashable, Codable, Sendable {
     public var mismatch: String?
     /// The end of the local WAL before the hosts were asked.
     public var own: Position?
+    /// The history of that timeline.
+    public var ownForks: [TimelineFork] = []
     /// Where the local WAL ends, if its last record is a shutdown checkpoint and no host is a primary.
     public var shutdown: Position?
 

@@ -44,8 +44,10 @@ extension RealPostgres {
             try cluster.destroy()
         }
 
-        @Test("From another Matriarch, which has its own secret and fails over, and is then lost")
-        func secondSite() throws {
+        @Test(
+            "From another Matriarch, which has its own secret and fails over, and is then stopped or lost",
+            arguments: [false, true])
+        func secondSite(isLost: Bool) throws {
             let origin = try RepositoryStage(try Arena.makeCluster(placement: .loopback, lease: .seconds(4)))
             let source = origin.cluster
             try origin.ask("create role site login replication password 'far away'; select 1")
@@ -62,10 +64,16 @@ extension RealPostgres {
             try lost.losePower()
             try source.until(.primary(isNot: lost.name), within: Arena.timeout)
             try untilReplayed(from: try source.primary().entrance, on: cluster.nodes)
-            try source.others(than: lost).losePower()
-            try expectRefusal(on: leader, "may be missing")
-            let forced = try leader.order("cluster", "promote", "--force", "--yes")
-            #expect((forced.output + forced.error).contains("may be missing"))
+            if isLost {
+                try source.others(than: lost).losePower()
+                try expectRefusal(on: leader, "may be missing")
+                let forced = try leader.order("cluster", "promote", "--force", "--yes")
+                #expect((forced.output + forced.error).contains("may be missing"))
+            } else {
+                try source.primary().order("pause")
+                try source.primary().stop()
+                try leader.order("cluster", "promote")
+            }
             try cluster.until(cluster.bearsALoss, within: Arena.timeout)
             try expectOrdinary(cluster)
             for each in [source, cluster] { try each.destroy() }
@@ -140,6 +148,8 @@ extension RealPostgres {
             }
             #expect(try leader.command("switchover").error.contains("cluster promote"))
             try expectGreen(cluster)
+            let findings = try leader.command("doctor").output
+            #expect(!findings.contains("alarm"), "\(findings)")
         }
 
         private func expectGreen(_ cluster: Cluster) throws {

@@ -17,6 +17,8 @@ struct SurveySource {
         var view = SourceView()
         let local = context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil }
         view.own = local?.position
+        view.ownForks =
+            view.own.flatMap { context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
         let best = askHosts(doubts: &view.doubts)
         if best?.server.isPrimary != true { view.shutdown = try shutdown() }
         if local != nil {

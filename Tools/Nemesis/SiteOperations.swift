@@ -2,8 +2,8 @@ import Glibc
 import Lab
 
 /// A second repository, clones from a repository, zones and delayed standbys.
-extension Operation {
-    static let sites = [
+enum SiteOperations {
+    static let all = [
         Operation(name: "second-repository", need: .repository) { try $0.closeSecondRepository() },
         Operation(name: "reinit-from-repository", need: .repository) { admin in
             let node = admin.draw(admin.cluster.others(than: try admin.cluster.primary()))
