@@ -112,7 +112,7 @@ extension Node {
         return (document, "the source is on timeline \(timeline)")
     }
 
-    /// Postgres follows a promotion of its upstream by itself, and the source may be lost before the next look.
+    /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
     private func newestHistory(in look: SourceView) -> SourceView.Server? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
             store.data.state == .valid,

@@ -4,8 +4,8 @@ import Consensus
 // (protocol: Standby clusters).
 
 extension Node {
-    /// A member that is away may have followed the source to timelines that the leader has never seen. A forced
-    /// promotion leaves this many numbers out.
+    /// A member that is away may have followed the source to timelines that the leader has never seen. A
+    /// forced promotion leaves this many numbers out.
     private static let unseenTimelines: Timeline = 10
 
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
