@@ -196,9 +196,14 @@ import Testing
         try untilWritten(cluster)
     }
 
+    @Test(.tags(.sweep), arguments: Loss.allCases)
+    func aLossWhileRelinkingEndsInOneWholeCluster(_ loss: Loss) throws {
+        try aLossInAnyPhaseEndsInOneWholeCluster(loss, .relinking)
+    }
+
     @Test(
-        .tags(.sweep), arguments: Loss.allCases,
-        [MajorUpgrade.Phase.preparing, .stopping, .converting, .relinking, .switched])
+        .tags(.longSweep), arguments: Loss.allCases,
+        [MajorUpgrade.Phase.preparing, .stopping, .converting, .switched])
     func aLossInAnyPhaseEndsInOneWholeCluster(_ loss: Loss, _ phase: MajorUpgrade.Phase) throws {
         for (delay, time) in [(0, 300), (40, 15_000)] {
             let cluster = whole()

@@ -1,6 +1,7 @@
 import Consensus
 import Simulator
 import Supervision
+import TestSupport
 import Testing
 
 /// A cluster that follows a primary elsewhere (protocol: Standby clusters).
@@ -133,7 +134,7 @@ import Testing
         #expect(cluster.clones == 3)
     }
 
-    @Test(arguments: Loss.allCases, [0, 700, 2000, 3000, 5000])
+    @Test(.tags(.longSweep, .sites), arguments: Loss.allCases, [0, 700, 2000, 3000, 5000])
     func itsCreationSurvivesALoss(_ loss: Loss, _ milliseconds: Int) throws {
         let cluster = created(seed: UInt64(milliseconds))
         cluster.run(within: .seconds(60)) { Self.members.contains(where: $0.leads) }
@@ -145,7 +146,7 @@ import Testing
         try following(cluster)
     }
 
-    @Test(arguments: Loss.allCases, [0, 10, 30, 80, 150, 300])
+    @Test(.tags(.longSweep, .sites), arguments: Loss.allCases, [0, 10, 30, 80, 150, 300])
     func itsPromotionSurvivesALoss(_ loss: Loss, _ milliseconds: Int) throws {
         for strikesLeader in [true, false] {
             let cluster = created(seed: UInt64(milliseconds))
@@ -166,7 +167,7 @@ import Testing
         }
     }
 
-    @Test(arguments: 1...20 as ClosedRange<UInt64>)
+    @Test(.tags(.longSweep, .sites), arguments: 1...20 as ClosedRange<UInt64>)
     func itSurvivesRandomLossesOnBothSides(_ seed: UInt64) throws {
         let cluster = created(seed: seed)
         var random = SeededRandom(seed: seed)

@@ -108,11 +108,7 @@ struct Words {
             document.overrides.append(
                 Override(.failover, target: MemberID(named), consent, term: 0, loss: []))
         }
-        if let location = command["backups"] {
-            let repository = BackupRepository(location: location, stanza: "herd")
-            document.backup = BackupPolicy(repository: repository, schedule: BackupSchedule())
-        }
-        if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
+        addOrigins(to: &document)
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("paused") { document.pause = Pause(since: .none) }
@@ -124,6 +120,14 @@ struct Words {
         document.diskReadOnlyAt = try optional("disk-limit") ?? document.diskReadOnlyAt
         try change(&document.durability)
         return document
+    }
+
+    private func addOrigins(to document: inout ClusterDocument) {
+        if let location = command["backups"] {
+            let repository = BackupRepository(location: location, stanza: "herd")
+            document.backup = BackupPolicy(repository: repository, schedule: BackupSchedule())
+        }
+        if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
     }
 
     /// The primary upgrades from system 7 to 8, and its WAL ended at 2:0/700. The last member is the reserve.

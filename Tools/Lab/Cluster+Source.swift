@@ -1,10 +1,15 @@
 extension Cluster {
     /// Makes a standby cluster of nodes that have not started yet, or gives one another source.
-    public func follow(_ hosts: [String], port: Int = 5432, as role: String, password: String) throws {
+    ///
+    /// - Parameter followers: all nodes but the spares when nil.
+    public func follow(
+        _ hosts: [String], port: Int = 5432, as role: String, password: String,
+        by followers: [ClusterNode]? = nil
+    ) throws {
         let file = directory + "/shared/source.password"
         try machine.write(password + "\n", to: file)
         let source = "host=\(hosts.joined(separator: ",")) port=\(port) user=\(role)"
-        for node in nodes {
+        for node in followers ?? nodes {
             try node.configure(["standby_source": source, "standby_source_password_file": file])
         }
     }

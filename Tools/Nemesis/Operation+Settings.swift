@@ -93,7 +93,7 @@ extension Operation {
 
 extension Operator {
     /// Rules that let the loads and the new clients in, by their addresses or from anywhere.
-    fileprivate func drawRules() -> [String] {
+    func drawRules() -> [String] {
         let network = desk.eyeAddress.split(separator: ".").prefix(3).joined(separator: ".") + ".0/24"
         let others = [
             "local all postgres peer", "host all all 192.0.2.0/24 reject", "host all nobody all reject",
@@ -106,7 +106,7 @@ extension Operator {
     }
 
     /// - Returns: the command that sets these rules.
-    fileprivate func setting(rules: [String]) throws -> [String] {
+    func setting(rules: [String]) throws -> [String] {
         let path = cluster.directory + "/shared/rules.conf"
         try cluster.machine.write(rules.joined(separator: "\n") + "\n", to: path)
         return ["access", "set", path]

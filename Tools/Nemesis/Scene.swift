@@ -37,6 +37,8 @@ final class Scene {
         if keepsSessions { settings["proxy_sessions"] = "keep" }
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
+        // For a standby cluster.
+        options.spares = operations == nil ? 0 : 1
         // Misconfigurations are made in the database postgres.
         options.database = "app"
         options.ownPostgres = needs.contains(.twoMinors)

@@ -1,7 +1,7 @@
 import Glibc
 import Lab
 
-/// A second repository, clones from a repository, zones and delayed standbys.
+/// A second repository, clones from a repository, zones, delayed standbys and standby clusters.
 enum SiteOperations {
     static let all = [
         Operation(name: "second-repository", need: .repository) { try $0.closeSecondRepository() },
@@ -19,6 +19,7 @@ enum SiteOperations {
             return "the zones are \(zones.joined()); " + (try admin.replaceAgents(of: admin.cluster.nodes))
         },
         Operation(name: "delay", standsAlone: true) { try $0.switchOverBesideDelayedStandby() },
+        Operation(name: "standby-cluster", standsAlone: true) { try $0.rehearseStandbyCluster() },
     ]
 }
 
@@ -50,5 +51,36 @@ extension Operator {
         let result = order(["switchover"])
         try tag(nil)
         return unannounced("\(node.name) was delayed during \(result)")
+    }
+
+    /// The spare node follows the cluster through a switchover, and is promoted by force. It must have each
+    /// row that was acknowledged before it had caught up.
+    fileprivate func rehearseStandbyCluster() throws -> String {
+        if upgradedTo != nil { return "the spare node has the former version" }
+        let (spare, role) = (cluster.spares[0], "site_\(history.now)")
+        _ = try cluster.primary().value("create role \(role) login replication password 'far'")
+        let rules = order(try setting(rules: drawRules() + ["host replication \(role) all scram-sha-256"]))
+        guard rules.isDone else { return "\(rules)" }
+        try spare.configure(["cluster_name": "site", "peers": nil, "bootstrap_expect": "1"])
+        try cluster.follow(cluster.nodes.map(\.address), port: 5433, as: role, password: "far", by: [spare])
+        try spare.start()
+        try cluster.untilFollowing([spare])
+        let (result, began) = (order(["switchover"]), history.now)
+        let end = try cluster.primary().value("select pg_current_wal_lsn()") ?? ""
+        try cluster.until("the standby cluster has the WAL up to \(end)", within: Scene.limit) {
+            (try? spare.value("select pg_last_wal_replay_lsn() >= '\(end)'")) == "t"
+        }
+        if spare.answer(to: ["cluster", "promote"], within: Self.timeout).refusal == nil {
+            complaints.append("ACCEPTED: a standby cluster is promoted beside its running source")
+        }
+        try spare.demand(["cluster", "promote", "--force", "--yes"], within: Self.timeout)
+        complaints += try InsertLoad().judge(
+            Rollback.survivors(of: history.clientOperations, after: rollbacks), restoredFrom: began,
+            Session(spare.entrance, within: .seconds(30)))
+        try spare.stop()
+        try spare.eraseEverything()
+        let drop = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name ~ "
+        for node in cluster.nodes { _ = try node.value(drop + "'^standby_'") }
+        return "a standby cluster has followed through \(result), and was promoted"
     }
 }
