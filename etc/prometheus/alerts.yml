@@ -11,7 +11,7 @@ groups:
           description: "Enlarge the disks, or drop data. `matriarch events` says what takes the space."
 
       - alert: MatriarchNoWrites
-        expr: max by (cluster) (matriarch_writable) == 0
+        expr: max by (cluster) (matriarch_writable) == 0 unless max by (cluster) (matriarch_source_following)
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -52,6 +52,14 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} loses its majority if one more voter fails"
           description: "Bring back the members that `matriarch status` shows as unreachable."
+
+      - alert: MatriarchSourceLost
+        expr: max by (cluster) (matriarch_source_following) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Standby cluster {{ $labels.cluster }} does not stream from its source"
+          description: "`matriarch status` on any of its nodes says why."
 
       - alert: MatriarchMemberMissing
         expr: max by (cluster, member) (matriarch_member_serving) == 0

@@ -18,6 +18,22 @@ tests:
       - {eval_time: 30m, alertname: MatriarchRestless}
       - {eval_time: 30m, alertname: MatriarchAgentHangs}
 
+  - name: a standby cluster takes no writes, and must stream
+    interval: 15s
+    input_series:
+      - {series: 'matriarch_writable{cluster="site",node="a"}', values: '0x80'}
+      - {series: 'matriarch_source_following{cluster="site",node="a"}', values: '1x40 0x39'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: MatriarchSourceLost}
+      - {eval_time: 19m, alertname: MatriarchNoWrites}
+      - eval_time: 19m
+        alertname: MatriarchSourceLost
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: site}
+            exp_annotations:
+              summary: "Standby cluster site does not stream from its source"
+              description: "`matriarch status` on any of its nodes says why."
+
   - name: what calls a person
     interval: 15s
     input_series:
