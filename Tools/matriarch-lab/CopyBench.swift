@@ -47,7 +47,7 @@ struct CopyBench {
         for cluster in clusters { try cluster.destroy() }
     }
 
-    /// The data compresses about as well as pgbench's, which makes a restore quicker.
+    /// The data compresses very well, which makes a restore quicker.
     func measureRepository() throws {
         guard Machine.isRoot else {
             return printLine("\nClones from the repository are left out: they need root")

@@ -88,7 +88,7 @@ enum PatroniMappings {
         KeyMapping(.noCounterpart, "postgresql.recovery_conf.restore_command", KeyMapping.fromArchive),
         KeyMapping(
             .noCounterpart, "postgresql.recovery_conf",
-            "Put recovery_min_apply_delay and the like into that standby's postgresql.conf."),
+            "Give a delayed standby the tag delay=1h. Put the rest into that standby's postgresql.conf."),
         KeyMapping(.noCounterpart, "postgresql.basebackup", cloning),
     ]
 
