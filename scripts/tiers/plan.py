@@ -377,7 +377,13 @@ LONG = {
             tests=tagged("sites"),
             after=(*ALL_BUILT, "rivals", "seaweedfs", "fetch 18"),
             share=3,
-        )
+        ),
+        *(
+            on_major(
+                major, Stage("standby cluster", tests=("/secondSite",), after=ALL_BUILT)
+            )
+            for major in (14, 18)
+        ),
     ],
     "backups": [
         nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),

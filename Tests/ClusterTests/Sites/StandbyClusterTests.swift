@@ -55,6 +55,8 @@ extension RealPostgres {
             try source.primary().order("access", "set", try origin.file("rules", rules))
             let cluster = try Arena.makeCluster(placement: .loopback, lease: .seconds(4))
             try cluster.follow(source.nodes.map(\.address), port: 5433, as: "site", password: "far away")
+            // Without it the role `postgres` keeps the password of the source, by which the test logs in.
+            for node in cluster.nodes where isLost { try node.configure(["operator_password_file": nil]) }
             try cluster.start()
             let leader = try cluster.untilFollowing()
             try expectReadsOnly(cluster, leader: leader)
