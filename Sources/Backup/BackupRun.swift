@@ -57,6 +57,7 @@ public struct BackupRun: Sendable {
 
     /// The agent needs a moment to bring a new policy into force.
     private static let settlingTime = Duration.seconds(30)
+    private static let checkpointTimeout = Duration.seconds(600)
 
     public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryRank = .first) {
         (self.policy, self.instance, self.rank) = (policy, instance, rank)
@@ -68,6 +69,7 @@ public struct BackupRun: Sendable {
     ) throws(BackupError) -> String {
         let tool = PgBackRest(instance, stanza: policy.repository.stanza, rank: rank)
         try awaitArchiving(by: tool, isWanted: isWanted)
+        try recordTimeline()
         var progress = BackupProgress(.starting)
         // The standard output has a line for each file, so errors are taken from the other one.
         let arguments = ["--type=\(kind.rawValue)", "--log-level-console=detail", "--log-level-stderr=error"]
@@ -78,6 +80,20 @@ public struct BackupRun: Sendable {
         }
         guard let label = progress.label else { throw BackupError("pgBackRest did not name its backup") }
         return label
+    }
+
+    /// pgBackRest refuses a server whose last checkpoint is older than its promotion.
+    private func recordTimeline() throws(BackupError) {
+        let isRecorded = """
+            select lpad(to_hex(timeline_id), 8, '0') = lower(left(pg_walfile_name(pg_current_wal_lsn()), 8))
+            from pg_control_checkpoint()
+            """
+        do {
+            let deadline = Deadline.after(Self.checkpointTimeout)
+            let session = try instance.openSession(until: Deadline.after(.seconds(10)))
+            if try session.query(isRecorded, until: deadline).value == "t" { return }
+            _ = try session.query("checkpoint", until: deadline)
+        } catch { throw BackupError("Postgres has made no checkpoint since its promotion: \(error)") }
     }
 
     private func awaitArchiving(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {

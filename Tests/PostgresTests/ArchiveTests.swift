@@ -4,6 +4,7 @@ import Platform
 import TestSupport
 import Testing
 
+@testable import Backup
 @testable import Postgres
 @testable import Supervision
 
@@ -64,6 +65,21 @@ import Testing
 
     @Test(.requiresPostgres) func whatTwoPrimariesLeftIsArchivedByPgBackRest() async {
         await #expect(processExitsWith: .success) { onRealPostgres { try Self.twoFailovers(.pgBackRest) } }
+    }
+
+    @Test(.requiresPostgres) func aBackupIsTakenBeforeTheCheckpointOfAPromotionHasEnded() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let stage = try ArchiveStage(.pgBackRest)
+                let (a, b) = (stage.first, try stage.standby("b"))
+                // Postgres spreads that checkpoint, and takes a tenth of a second for each of these pages.
+                try a.sql("create table pages as select generate_series(1, 200000)")
+                try b.takeOver(from: a, as: 2)
+                try #require(try b.sql("select timeline_id from pg_control_checkpoint()") == "1")
+                let run = BackupRun(try #require(b.backup), b.postgres)
+                #expect(try run.take(.full, isWanted: { true }, onProgress: { _ in }).hasSuffix("F"))
+            }
+        }
     }
 
     @Test(.requiresPostgres) func anOutageIsNotTakenForAKnownNameAndAKnownNameBlocksNothing() async {
