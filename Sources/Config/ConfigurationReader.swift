@@ -179,7 +179,7 @@ struct ConfigurationReader {
         } catch {
             brokenKeys.append(key)
             let mayHavePassword =
-                key == "standby_source" && (value.contains("@") || value.contains("assword"))
+                key == "standby_source" && (value.contains("@") || value.lowercased().contains("pass"))
             refuse(key, mayHavePassword ? "(hidden)" : value.withoutControls, origin, error.problem)
         }
     }
