@@ -52,6 +52,12 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
         if case .server(let state) = kind { state } else { nil }
     }
 
+    /// The same request may succeed later, though nobody changes the server's rules or the role.
+    var isTransient: Bool {
+        [.lost, .timedOut, .cancelled, .server(.cannotConnectNow), .server(.tooManyConnections)].contains(
+            kind)
+    }
+
     /// A file of the catalogs is missing or corrupt: in any language the message names its path.
     var isDamage: Bool {
         guard let state, state != .cannotConnectNow else { return false }

@@ -87,9 +87,12 @@ extension RealPostgres {
             let source = try Session(pair.first.endpoint, within: .seconds(30))
             let cluster = try Arena.makeCluster(nodes: 1, placement: .loopback)
             let node = cluster.nodes[0]
-            func follow(_ server: PlainPostgres, password: String = PlainPostgres.password) throws {
+            func follow(
+                _ server: PlainPostgres, as role: String = "postgres",
+                password: String = PlainPostgres.password
+            ) throws {
                 if node.agentPID != nil { try node.stop() }
-                try cluster.follow([server.endpoint.address], port: 5433, as: "postgres", password: password)
+                try cluster.follow([server.endpoint.address], port: 5433, as: role, password: password)
                 try node.start()
             }
             func untilTold(_ words: String) throws {
@@ -107,6 +110,15 @@ extension RealPostgres {
                 "update pg_database set datcollate = 'C.utf8', datcollversion = '2.17' where oid = 1")
             try follow(pair.first)
             try untilTold("C library 2.17")
+            try source.run(
+                """
+                create role limited login replication password 'plain';
+                update pg_database set datconnlimit = 0
+                """)
+            try follow(pair.first, as: "limited")
+            try untilTold("too many connections")
+            try source.run("update pg_database set datconnlimit = -1")
+            try follow(pair.first)
             #expect(!Files.exists(node.dataDirectory + "/PG_VERSION"))
             try source.run("update pg_database set datcollversion = null where oid = 1")
             try cluster.untilFollowing()

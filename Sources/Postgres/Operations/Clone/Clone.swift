@@ -150,7 +150,7 @@ struct Clone {
     private func tablespaces() throws -> [Tablespace] {
         let session: Session
         do { session = try context.openSession(at: plan.source) } catch {
-            guard plan.source.isBorrowed else { throw error }
+            guard plan.source.isBorrowed, !error.isTransient else { throw error }
             // pg_basebackup writes other tablespaces to their own paths, if those are empty.
             return Tablespace.linked(from: instance.dataDirectory)
         }

@@ -35,10 +35,7 @@ struct SurveySource {
                 + "are \(ours)"
             return view
         }
-        // Where the role may only replicate, the copy tells later.
-        if plan.systemIdentifier == nil, let other = try? upstream.session(from: instance, until: deadline) {
-            view.mismatch = try Self.mismatch(by: other)
-        }
+        if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
         guard local?.streaming != true, plan.systemIdentifier != nil else { return view }
         do throws(PostgresError) {
             try makeSlot(upstream.slot, session)
@@ -132,8 +129,17 @@ struct SurveySource {
         return nil
     }
 
+    private func compareLibraries(with upstream: Upstream, _ view: inout SourceView) {
+        do throws(PostgresError) {
+            view.mismatch = try Self.mismatch(by: try upstream.session(from: instance, until: deadline))
+        } catch {
+            // Where the role may only replicate, the copy tells later.
+            if error.isTransient { view.failure = "\(error)" }
+        }
+    }
+
     /// PostgreSQL 14 records the version for collations only.
-    private static func mismatch(by session: Session) throws -> String? {
+    private static func mismatch(by session: Session) throws(PostgresError) -> String? {
         let question = """
             select d.datname, coalesce(to_jsonb(d) ->> 'datcollversion', c.collversion) from pg_database d
             left join pg_collation c on c.collprovider = 'c' and not to_jsonb(d) ? 'datcollversion'
