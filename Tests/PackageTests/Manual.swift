@@ -23,6 +23,7 @@ enum Manual {
         "services": ["Changing settings"],
         "databases": ["An application", "Other users and databases"],
         "switchover": ["By command", "By signal"],
+        "standby-clusters": ["Create one"],
         "sessions": ["Turn it on"],
         "security": ["Who may log in", "TLS", "Rotate the secret and the passwords"],
         // In Tests/PeersTests/CertificateTests.swift.

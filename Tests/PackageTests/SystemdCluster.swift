@@ -119,6 +119,12 @@ final class SystemdCluster {
     }
 
     func start() throws {
+        try start(machines)
+        try waitUntilWhole(machines.count)
+    }
+
+    /// - Parameter settings: further lines of matriarch.conf.
+    func start(_ machines: [SystemdMachine], with settings: String = "") throws {
         let path = "/etc/matriarch/cluster.secret"
         let secret = try machines[0].type("matriarch secret create --output secret > /dev/null; cat secret")
         for machine in machines {
@@ -130,11 +136,10 @@ final class SystemdCluster {
                 peers = '\(machines.map(\.address).joined(separator: ", "))'
                 cluster_secret_file = '\(path)'
                 bootstrap_expect = \(machines.count)
-                END
+                \(settings)END
                 systemctl enable --now matriarchd
                 """)
         }
-        try waitUntilWhole(machines.count)
     }
 
     private struct Report: Decodable {

@@ -8,7 +8,7 @@ extension RealPostgres {
         "Clones from the repository", .tags(.sites), .serialized, .requiresRoot, .requiresPostgres,
         .requiresCluster)
     struct RepositoryCloneTests {
-        private static let sum = "select sum(n) from big"
+        private static let sum = "select sum(n) + (select count(*) from spaced) from big"
         private static let dropSlot = """
             select pg_drop_replication_slot(slot_name) from pg_replication_slots
             where not active and slot_name like 'matriarch\\_pg4%'
@@ -23,6 +23,9 @@ extension RealPostgres {
                 let primary = try cluster.primary()
                 _ = try primary.value(
                     "create table big as select n, repeat('x', 900) from generate_series(1, 60000) n")
+                try makeTablespace("fast", cluster)
+                _ = try primary.value(
+                    "create table spaced tablespace fast as select generate_series(1, 1000)")
                 try cluster.configureBackups(Cluster.noSchedule)
                 try primary.order("backup", "create", within: .seconds(240))
                 try primary.order("switchover")
@@ -46,11 +49,19 @@ extension RealPostgres {
                 try Tool.run(["chmod", "0", cluster.repository + "/backup"])
                 try expect(member, in: cluster, logs: "not from the backup repository", reinit)
                 try Tool.run(["chmod", "750", cluster.repository + "/backup"])
+                try makeTablespace("later", cluster)
+                try expect(member, in: cluster, logs: "tablespaces were created or dropped", reinit)
 
                 try member.order("switchover", "--to", member.name)
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
             }
+        }
+
+        private func makeTablespace(_ name: String, _ cluster: Cluster) throws {
+            for node in cluster.nodes + cluster.spares { try node.makeDirectory(onVolume: name) }
+            let primary = try cluster.primary()
+            _ = try primary.value("create tablespace \(name) location '\(primary.volume)/\(name)'")
         }
 
         /// - Returns: what the member has logged meanwhile.
@@ -64,7 +75,7 @@ extension RealPostgres {
                 member.log().dropFirst(before).contains(words)
             }
             try cluster.until(.replica(member.name), seenBy: [member], within: Arena.timeout)
-            #expect(try member.value(Self.sum) == "1800030000")
+            #expect(try member.value(Self.sum) == "1800031000")
             return member.log().dropFirst(before)
         }
 
