@@ -138,6 +138,7 @@ final class Instance {
         _ = process.wait(until: Deadline.after(.seconds(20)))
         _ = try? ProcessTable.killAll(
             inDirectory: postgres.dataDirectory, uid: geteuid(), until: Deadline.after(.seconds(20)))
+        try? postgres.endArchiveWorkers()
         TemporaryPostgres.releaseSharedMemory(loggedIn: directory.path)
     }
 
