@@ -52,9 +52,20 @@ enum ConfigurationFile {
         return place
     }
 
+    private static func looksLikeSpace(_ scalar: Unicode.Scalar) -> Bool {
+        scalar.properties.isWhitespace && scalar != " " && scalar != "\t"
+    }
+
     private static func parse(line text: String, number: Int) throws(Problem) -> Line? {
         let line = SettingLine(Array(text.utf8)[...])
         let (key, problem) = (line.key, { Problem(number: number, text: $0) })
+        if let unseen = (line.flaw == nil ? key : text).unicodeScalars.first(where: looksLikeSpace) {
+            let code = String(unseen.value, radix: 16, uppercase: true)
+            throw problem(
+                unseen == "\r"
+                    ? "its lines end in CR alone; save the file with LF or CRLF"
+                    : "the line has the character U+\(code), which only looks like a space; type it again")
+        }
         switch line.flaw {
         case .noKey: throw problem("'\(text)' is not a setting; write key = 'value'")
         case .noValue: throw problem("\(key) has no value; write \(key) = 'value'")
