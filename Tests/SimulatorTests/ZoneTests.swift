@@ -44,6 +44,22 @@ import Testing
         #expect(stops?.map(\.zone) == ["x"])
     }
 
+    @Test func commitsReachAZoneWhoseOnlyMemberHasNoVote() throws {
+        let cluster = cluster("xxxy")
+        let primary = try #require(cluster.primary)
+        cluster.ask(.demoteVoter("d"), of: primary)
+        cluster.run(for: .seconds(10))
+        expectWhole(cluster, within: .seconds(60))
+        let document = try #require(cluster.document)
+        let set = document.durability.current
+        #expect(document.voters.current == ["a", "b", "c"])
+        #expect(
+            set.members.contains("d") && set.members.count { $0 != "d" } <= set.acknowledgements, "\(set)")
+        cluster.crash(primary)
+        #expect(cluster.run(within: .seconds(40)) { $0.primary != nil && $0.primary != primary } != nil)
+        #expect(cluster.lostWrites == 0)
+    }
+
     @Test(arguments: ["b", "c", "d"] as [MemberID])
     func anyMemberCanBeSwitchedTo(_ target: MemberID) throws {
         let cluster = cluster("xxxyz")

@@ -80,7 +80,12 @@ enum Settled {
         let near = durability.target.members.compactMap(document.member).count {
             $0.zone == zone && $0.region == document.primaryRegion
         }
-        let isSpread = able.contains { document.member($0)?.zone != zone }
+        // A standby of another zone is synchronous without a vote too.
+        let synchronous = durability.target.members.filter {
+            document.member($0)?.region == document.primaryRegion
+                && isCaughtUp(world.machine($0), with: primary)
+        }
+        let isSpread = (able + synchronous).contains { document.member($0)?.zone != zone }
         if isSpread, near > durability.target.acknowledgements { return "commits may stay in one zone" }
         let missing = able.filter {
             !durability.target.members.contains($0) && !(isSpread && document.member($0)?.zone == zone)
