@@ -185,6 +185,7 @@ extension Stage {
         let wanted = command.has("background")
         let isMeant: (OrderKind) -> Bool = {
             if command.has("room") { return $0 == .makeRoom }
+            if command.has("checkpoint") { return $0 == .checkpoint }
             if command["source"] != nil { return $0 == .surveySource }
             if command.has("upgrade") { return $0.lane == .upgrade }
             return command.has("archive") ? $0 == .archive : ($0.lane != .foreground) == wanted

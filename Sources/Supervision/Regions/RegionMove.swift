@@ -101,6 +101,13 @@ extension ClusterDocument {
     /// The leadership is moving to another region. Still true once the votes have arrived there.
     var isMoving: Bool { wantedRegion != primaryRegion || loan?.region != nil }
 
+    /// Whether the region of `target` could take over alone. With `synchronous_regions` the target is
+    /// synchronous before the standbys of the old region have left the set.
+    func hasSyncSetMoved(to target: MemberID, from primary: MemberID) -> Bool {
+        canCount(target)
+            && durability.current.members.allSatisfy { $0 == primary || member($0)?.region == wantedRegion }
+    }
+
     /// The switchover, if its target is outside the region of `primary`. A move outlives the primary that
     /// began it, and `primary` continues it.
     func unfinishedMove(under primary: MemberID) -> SwitchoverIntent? {

@@ -10,7 +10,7 @@ extension Rule {
                 let voters = node.voters(lendingTo: target, in: document)
             else { return .wait(nil) }
             let isMoving = document.wantedRegion != document.primaryRegion
-            if isMoving, document.durability.isQuorum, !document.canCount(target) {
+            if isMoving, document.durability.isQuorum, !document.hasSyncSetMoved(to: target, from: node.me) {
                 return .wait("waiting for standbys in \(document.wantedRegion) to become synchronous")
             }
             if let late = node.reconnectingMember { return .wait("waiting for \(late) to stream from here") }
