@@ -45,6 +45,7 @@ extension RealPostgres {
                 try Files.overwrite("\(member.dataDirectory)/\(file)", at: 0, with: [1, 2, 3, 4, 5, 6, 7, 8])
                 let reinit = { _ = try member.order("reinit", member.name, within: .seconds(240)) }
                 try expect(member, in: cluster, logs: "only the files that differ", reinit)
+                #expect(!member.log().contains("not from the backup repository"), "\(member.logTail(30))")
 
                 try Tool.run(["chmod", "0", cluster.repository + "/backup"])
                 try expect(member, in: cluster, logs: "not from the backup repository", reinit)
