@@ -59,7 +59,8 @@ struct RestartCommand: Subcommand {
         guard before.writable || before.followsSource else {
             return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
-        let replicas = before.members.filter { $0.role == .replica }.map(\.name)
+        // Just after a switchover the new primary may still be listed as a replica.
+        let replicas = before.members.filter { $0.role == .replica && $0.name != before.primary }.map(\.name)
         for name in replicas {
             let code = restart(name, tell)
             guard code == .done else {
