@@ -7,6 +7,8 @@ struct RestartCommand: Subcommand {
     /// How long the agent may be silent: the longest stop of Postgres plus a start.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
+    /// How long a rolling restart waits for a member that is about to be a standby.
+    private static let settling = Duration.seconds(30)
     let conversation: Conversation
 
     func run() -> ExitCode {
@@ -53,13 +55,15 @@ struct RestartCommand: Subcommand {
     }
 
     /// Restarts the replicas one by one, then switches over and restarts the former primary.
-    private func roll(_ tell: (String) -> Void) -> ExitCode {
+    func roll(_ tell: (String) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
-        guard let before = poller.poll() else { return poller.code }
+        guard let before = settledStatus(&poller) else { return poller.code }
         guard before.writable || before.followsSource else {
             return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
-        // Just after a switchover the new primary may still be listed as a replica.
+        for member in absentStandbys(before) {
+            tell("warning: \(member.name) is not restarted: it runs no standby (\(member.state.rawValue))")
+        }
         let replicas = before.members.filter { $0.role == .replica && $0.name != before.primary }.map(\.name)
         for name in replicas {
             let code = restart(name, tell)
@@ -80,13 +84,35 @@ struct RestartCommand: Subcommand {
             guard let accepted else { return code }
             accepted.answer.lines.filter { $0.hasPrefix("warning: ") }.forEach(tell)
             tell("Switching over from \(primary)")
-            let waited = wait { $0.writable && $0.primary != primary && isHealthy(primary, $0) }
+            let waited = wait { $0.writable && $0.primary != primary && streams(primary, $0) }
             guard waited == .done else { return stopped(at: primary, waited) }
         }
         let code = restart(primary, tell)
         guard code == .done else { return code }
         let waited = wait { isHealthy(primary, $0) && $0.writable }
         return waited == .done ? .done : stopped(at: primary, waited)
+    }
+
+    /// A member's line is its last report. After a switchover the former primary needs a moment to be listed
+    /// as a replica, and the new one may be listed as a replica still.
+    private func settledStatus(_ poller: inout StatusPoller) -> StatusReport? {
+        let passing: [MemberState] = [.started, .starting, .stopped, .fenced, .rewinding]
+        var last: StatusReport?
+        _ = poller.wait(Self.settling, every: .milliseconds(200)) { report -> Bool? in
+            last = report
+            guard let report, report.writable else { return true }
+            return absentStandbys(report).contains { passing.contains($0.state) } ? nil : true
+        }
+        return last
+    }
+
+    /// The members that should be standbys, and are not listed as such.
+    private func absentStandbys(_ report: StatusReport) -> [StatusReport.Line] {
+        report.members.filter { $0.upstream != nil && $0.role != .replica && $0.name != report.primary }
+    }
+
+    private func streams(_ name: String, _ report: StatusReport) -> Bool {
+        report.members.contains { $0.name == name && $0.serving && $0.role == .replica }
     }
 
     private func isHealthy(_ name: String, _ report: StatusReport) -> Bool {
