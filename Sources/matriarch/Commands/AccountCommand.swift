@@ -43,9 +43,10 @@ struct AccountCommand: Subcommand {
         guard let role = outcome.roleID else { return }
         let request = AccountRequest(.endSessions, role)
         let agent = AgentAccounts(send: { conversation.progress(after: $0) }, holdTime: .zero)
-        for member in conversation.status()?.members ?? [] where member.role == .replica {
+        for member in conversation.status()?.members ?? [] {
             // This request may be repeated, and a standby may serve readers while its agent is down.
-            if asksAgent, (try? agent.perform(request, on: member.name)) != nil { continue }
+            guard member.role == .replica || !member.reachable && member.upstream != nil else { continue }
+            if asksAgent, member.reachable, (try? agent.perform(request, on: member.name)) != nil { continue }
             do throws(PostgresError) {
                 _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)
             } catch {

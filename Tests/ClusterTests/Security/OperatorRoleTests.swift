@@ -31,6 +31,14 @@ extension RealPostgres {
             try story.cluster.destroy()
         }
 
+        @Test("A dropped user loses its sessions on a standby whose agent does not answer")
+        func agentAway() throws {
+            let story = try OperatorStory()
+            defer { _ = try? story.cluster.destroy() }
+            try story.dropUserWhileAnAgentHangs()
+            try story.cluster.destroy()
+        }
+
         @Test("A command waits for the standbys and for a primary, runs once, and may have a long answer")
         func requests() throws {
             let story = try OperatorStory()
@@ -137,6 +145,23 @@ private struct OperatorStory {
         try standby.order("database", "create", "wiki")
         #expect(
             try boss.value("select datdba::regrole from pg_database where datname = 'wiki'") == "postgres")
+    }
+
+    func dropUserWhileAnAgentHangs() throws {
+        let created = try primary.order("user", "create", "carla")
+        let password = String(try #require(created.output.firstMatch(of: #/password: (\w+)/#)).1)
+        let reader = try waitFor("the standby knows the user") {
+            try? Self.session(standby.database, "carla", password)
+        }
+        let agent = try #require(standby.agentPID)
+        kill(agent, SIGSTOP)
+        defer { kill(agent, SIGCONT) }
+        try cluster.until("the primary misses the standby's agent", within: Arena.timeout) {
+            try primary.command(["status", "--json"]).output.contains(#""state":"unreachable""#)
+        }
+        try reader.run("select 1")
+        #expect(try primary.order("user", "drop", "carla").error == "")
+        #expect(throws: SessionError.self) { try reader.run("select 1") }
     }
 
     func isolateApplications() throws {
