@@ -102,6 +102,10 @@ import Testing
                     try b.sql("alter system set \(setting)")
                 }
                 try b.sql("select pg_reload_conf()")
+                // Without the delay the standby replays the vacuum's lock, which keeps the reader out.
+                _ = try waitFor("the delay is in force") {
+                    try b.sql("show recovery_min_apply_delay") == "1h" ? true : nil
+                }
                 try a.sql("delete from t")
                 try a.sql("vacuum t")
                 try b.catchUp(with: a)
