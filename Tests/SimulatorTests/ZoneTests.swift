@@ -60,6 +60,18 @@ import Testing
         #expect(cluster.lostWrites == 0)
     }
 
+    @Test func commitsReachASynchronousRegionWhenThePrimaryRegionHasOneZone() throws {
+        let cluster = Cluster(4) {
+            $0.zones = ["a": "x", "b": "x", "c": "x", "d": "x"]
+            ($0.elsewhere, $0.countsFarCopies, $0.synchronousMode) = (1, true, .quorum)
+        }
+        cluster.run(for: .seconds(60))
+        expectWhole(cluster, within: .seconds(60))
+        let set = try #require(cluster.document).durability.current
+        #expect(
+            set.members.contains("d") && set.members.count { $0 != "d" } <= set.acknowledgements, "\(set)")
+    }
+
     @Test(arguments: ["b", "c", "d"] as [MemberID])
     func anyMemberCanBeSwitchedTo(_ target: MemberID) throws {
         let cluster = cluster("xxxyz")

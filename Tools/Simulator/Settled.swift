@@ -76,20 +76,18 @@ enum Settled {
         guard durability.isQuorum else {
             return able.count < 3 ? nil : "three copies are there, and the mode is still auto"
         }
-        let zone = primary.settings.member.zone
-        let near = durability.target.members.compactMap(document.member).count {
-            $0.zone == zone && $0.region == document.primaryRegion
+        func isNear(_ id: MemberID) -> Bool {
+            let member = document.member(id)
+            return member?.zone == primary.settings.member.zone && member?.region == document.primaryRegion
         }
-        // A standby of another zone is synchronous without a vote too.
-        let synchronous = durability.target.members.filter {
-            document.member($0)?.region == document.primaryRegion
-                && isCaughtUp(world.machine($0), with: primary)
+        // A standby of another zone is synchronous without a vote too, and another region is another zone.
+        let synchronous = durability.target.members.filter { isCaughtUp(world.machine($0), with: primary) }
+        let hasZones = document.members.contains { $0.zone != nil }
+        let isSpread = hasZones && !(able + synchronous).allSatisfy(isNear)
+        if isSpread, durability.target.members.count(where: isNear) > durability.target.acknowledgements {
+            return "commits may stay in one zone"
         }
-        let isSpread = (able + synchronous).contains { document.member($0)?.zone != zone }
-        if isSpread, near > durability.target.acknowledgements { return "commits may stay in one zone" }
-        let missing = able.filter {
-            !durability.target.members.contains($0) && !(isSpread && document.member($0)?.zone == zone)
-        }
+        let missing = able.filter { !durability.target.members.contains($0) && !(isSpread && isNear($0)) }
         if !missing.isEmpty { return "\(missing) hold valid data and do not count" }
         return primary.postgres.server?.waiters.isEmpty == false && durability.current.members == [primary.id]
             ? "a primary without copies makes clients wait" : nil
