@@ -36,6 +36,7 @@ extension RealPostgres {
             let story = try OperatorStory()
             defer { _ = try? story.cluster.destroy() }
             try story.dropUserWhileAnAgentHangs()
+            try story.dropUserWhileAMachineIsOff()
             try story.cluster.destroy()
         }
 
@@ -162,6 +163,14 @@ private struct OperatorStory {
         try reader.run("select 1")
         #expect(try primary.order("user", "drop", "carla").error == "")
         #expect(throws: SessionError.self) { try reader.run("select 1") }
+    }
+
+    func dropUserWhileAMachineIsOff() throws {
+        try primary.order("user", "create", "dora")
+        try standby.losePower()
+        let warning = try primary.order("user", "drop", "dora").error
+        #expect(warning.contains("could not end the user's sessions on \(standby.name)"), "\(warning)")
+        #expect(try boss.value("select count(*) from pg_roles where rolname = 'dora'") == "0")
     }
 
     func isolateApplications() throws {
