@@ -64,7 +64,7 @@ import Testing
     }
 
     /// - Returns: the lines that the command tells.
-    private func roll(_ pair: Pair) throws -> [String] {
+    private func roll(_ pair: Pair, settling: Duration = .seconds(30)) throws -> [String] {
         let agent = try TestAgent { server, id, entry, arguments, _ in
             if entry.name != "status" { pair.grant(entry.name, arguments["node"]) }
             let answer: any Encodable =
@@ -79,7 +79,8 @@ import Testing
         let command = RestartCommand(
             conversation: Conversation(socketPath: agent.path, invocation: invocation))
         var lines: [String] = []
-        #expect(withExtendedLifetime(agent) { command.roll { lines.append($0) } } == .done)
+        #expect(
+            withExtendedLifetime(agent) { command.roll(settling: settling) { lines.append($0) } } == .done)
         return lines
     }
 
@@ -102,5 +103,14 @@ import Testing
                 "warning: pg4 is not restarted: it runs no standby (cloning)",
             ])
         #expect(pair.wishes.count == 3)
+    }
+
+    @Test func aMemberThatNeverEndsItsStartIsLeftOut() throws {
+        let pair = Pair(staleReports: 0, others: [Self.line("pg3", .starting, .none)])
+        #expect(
+            try roll(pair, settling: .seconds(1)) == [
+                "warning: pg3 is not restarted: it runs no standby (starting)", "Switching over from pg2",
+            ])
+        #expect(pair.wishes == ["restart standby pg1", "failover", "restart standby pg2"])
     }
 }

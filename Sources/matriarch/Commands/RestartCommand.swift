@@ -7,8 +7,6 @@ struct RestartCommand: Subcommand {
     /// How long the agent may be silent: the longest stop of Postgres plus a start.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
-    /// How long a rolling restart waits for a member that is about to be a standby.
-    private static let settling = Duration.seconds(30)
     let conversation: Conversation
 
     func run() -> ExitCode {
@@ -55,9 +53,11 @@ struct RestartCommand: Subcommand {
     }
 
     /// Restarts the replicas one by one, then switches over and restarts the former primary.
-    func roll(_ tell: (String) -> Void) -> ExitCode {
+    ///
+    /// - Parameter settling: how long to wait for a member that is about to be a standby.
+    func roll(settling: Duration = .seconds(30), _ tell: (String) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
-        guard let before = settledStatus(&poller) else { return poller.code }
+        guard let before = settledStatus(&poller, within: settling) else { return poller.code }
         guard before.writable || before.followsSource else {
             return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
@@ -95,10 +95,10 @@ struct RestartCommand: Subcommand {
 
     /// A member's line is its last report. After a switchover the former primary needs a moment to be listed
     /// as a replica, and the new one may be listed as a replica still.
-    private func settledStatus(_ poller: inout StatusPoller) -> StatusReport? {
+    private func settledStatus(_ poller: inout StatusPoller, within limit: Duration) -> StatusReport? {
         let passing: [MemberState] = [.started, .starting, .stopped, .fenced, .rewinding]
         var last: StatusReport?
-        _ = poller.wait(Self.settling, every: .milliseconds(200)) { report -> Bool? in
+        _ = poller.wait(limit, every: .milliseconds(200)) { report -> Bool? in
             last = report
             guard let report, report.writable else { return true }
             return absentStandbys(report).contains { passing.contains($0.state) } ? nil : true
