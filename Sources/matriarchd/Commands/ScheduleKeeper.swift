@@ -131,35 +131,39 @@ final class ScheduleKeeper {
 
     private func restart(_ command: ScheduledCommand) {
         stage = .waiting
-        let conclude: (String?) -> Void = { [weak self] failure in
-            self?.end(
-                command, failure == nil ? .notice : .warning, failure.map { "failed: \($0)" } ?? "is done")
+        let conclude: (String?) -> Void = { [weak self] trouble in
+            self?.end(command, trouble == nil ? .notice : .warning, trouble ?? "is done")
         }
         if let member = command.member {
             return node.request(.restartPostgres(member)) { answer in
-                conclude(answer.verdict == .accepted ? nil : answer.reason ?? "no reason given")
+                conclude(answer.verdict == .accepted ? nil : "failed: \(answer.reason ?? "no reason given")")
             }
         }
         let runtime = node.configuration.runtimeDirectory
         BackgroundJob("restart", on: loop).run({ Self.restartAll(runtimeDirectory: runtime) }) {
-            conclude($0.get { "\($0)" })
+            conclude($0.get { "failed: \($0)" })
         }
     }
 
     /// Runs `matriarch restart --rolling`, which bounds each of its steps and dies with this agent.
     ///
-    /// - Returns: why it failed.
+    /// - Returns: the outcome, if it failed or warned.
     private static func restartAll(runtimeDirectory: String) -> String? {
         var environment = ChildProcess.ownEnvironment
         environment["MATRIARCH_RUNTIME_DIRECTORY"] = runtimeDirectory
         do {
             let child = try ChildProcess.spawn(
                 executable: try Sidecar.path(of: "matriarch"), arguments: ["restart", "--rolling"],
-                environment: environment, standardOutput: .discard,
+                environment: environment, standardOutput: .capture(limit: 64 * 1024),
                 standardError: .capture(limit: 1024), deathSignal: SIGKILL)
             let exit = child.wait() ?? .unknown
-            let lines = child.captured(.error).split(separator: "\n").map { $0.trimmingPrefix("matriarch: ") }
-            return exit.isSuccess ? nil : lines.isEmpty ? "\(exit)" : lines.joined(separator: "; ")
-        } catch { return "\(error)" }
+            guard exit.isSuccess else {
+                let lines = child.captured(.error).split(separator: "\n")
+                let why = lines.map { $0.trimmingPrefix("matriarch: ") }.joined(separator: "; ")
+                return "failed: \(why.isEmpty ? "\(exit)" : why)"
+            }
+            let warnings = child.captured(.output).split(separator: "\n").filter { $0.hasPrefix("warning: ") }
+            return warnings.isEmpty ? nil : (["is done"] + warnings).joined(separator: "; ")
+        } catch { return "failed: \(error)" }
     }
 }

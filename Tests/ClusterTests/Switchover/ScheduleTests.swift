@@ -40,6 +40,29 @@ extension RealPostgres {
             }
         }
 
+        @Test("The outcome of a rolling restart names the member that it left out")
+        func memberLeftOut() throws {
+            try Arena.trial(on: Arena.makeCluster(lease: Arena.longLease), once: .counted(2)) {
+                cluster, trial in
+                let primary = try cluster.primary()
+                let absent = cluster.others(than: primary)[0]
+                try absent.losePower()
+                try cluster.until("the primary misses \(absent.name)", within: Arena.timeout) {
+                    try primary.command(["status", "--json"]).output.contains(#""state":"unreachable""#)
+                }
+                let told = Story(primary)
+                try primary.order("restart", "--rolling", "--at", "in 1s")
+                try cluster.until("the rolling restart has ended", within: Arena.timeout * 2) {
+                    told.since.contains("rolling restart that was scheduled")
+                }
+                #expect(
+                    told.since.contains("Z is done; warning: \(absent.name) is not restarted"),
+                    "\(told.since)")
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
         @Test("A command outlives a failover; one that is late, paused, needless or impossible does nothing")
         func obstacles() throws {
             try Arena.trial(on: Arena.makeCluster(lease: Arena.longLease), once: .counted(2)) {
