@@ -64,7 +64,7 @@ import Testing
     }
 
     /// - Returns: the lines that the command tells.
-    private func roll(_ pair: Pair, settling: Duration = .seconds(30)) throws -> [String] {
+    private func roll(_ pair: Pair, settling: Duration? = nil) throws -> [String] {
         let agent = try TestAgent { server, id, entry, arguments, _ in
             if entry.name != "status" { pair.grant(entry.name, arguments["node"]) }
             let answer: any Encodable =
@@ -79,8 +79,11 @@ import Testing
         let command = RestartCommand(
             conversation: Conversation(socketPath: agent.path, invocation: invocation))
         var lines: [String] = []
-        #expect(
-            withExtendedLifetime(agent) { command.roll(settling: settling) { lines.append($0) } } == .done)
+        func tell(_ line: String) { lines.append(line) }
+        let code = withExtendedLifetime(agent) {
+            if let settling { command.roll(settling: settling, tell) } else { command.roll(tell) }
+        }
+        #expect(code == .done)
         return lines
     }
 
