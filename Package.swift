@@ -76,12 +76,13 @@ let package = Package(
     name: "matriarch",
     targets: [
         // ── decides: pure, no Foundation, no Glibc, no clock, no randomness of its own ──
-        library("Consensus", settings: fast),
+        library("Units", settings: fast),
+        library("Consensus", ["Units"], settings: fast),
         library("Supervision", ["Consensus"], settings: fast),
         library("Config", ["Consensus"], settings: strict),
 
         // ── touches the world ──
-        library("Platform", ["CLinux", "CSystemd"], settings: strict),
+        library("Platform", ["CLinux", "CSystemd", "Units"], settings: strict),
         library("Issuing", ["COpenSSL"]),
         library("Postgres", ["CPostgres", "Config", "Issuing", "Platform", "Consensus", "Supervision"]),
         library("Migration", ["Config", "Issuing", "Platform", "Postgres", "Consensus", "Supervision"]),
@@ -205,7 +206,7 @@ if Context.environment["MATRIARCH_DEMO"] != nil {
 if Context.environment["MATRIARCH_SAME"] != nil {
     let used = [
         "Consensus", "Supervision", "Simulator", "matriarch-simulate", "Platform", "CLinux", "CSystemd",
-        "Lab", "CLab", "CPostgres", "TestSupport", "SupervisionTests",
+        "Units", "Lab", "CLab", "CPostgres", "TestSupport", "SupervisionTests",
     ]
     package.targets.removeAll { !used.contains($0.name) }
 }

@@ -128,7 +128,7 @@ public struct BackupRun: Sendable {
                     "Postgres must be restarted before it archives WAL: run `matriarch restart --rolling`")
             }
             if archiver.command == tool.archiveCommand, try tool.isWritten(policy) { return }
-            guard isWanted(), !Deadline.isPast(deadline) else {
+            guard isWanted(), !deadline.isPast else {
                 throw BackupError(
                     "Postgres does not archive WAL to \(policy.repository.location): see whether "
                         + "ALTER SYSTEM has set archive_command, and `matriarch events`")

@@ -129,7 +129,7 @@ extension Raft {
     }
 
     func leaderWake(_ leader: Leader) -> Instant {
-        min(leader.nextRound, quorumDeadline(leader), leader.announcement?.proposeAt ?? .distantFuture)
+        min(leader.nextRound, quorumDeadline(leader), leader.announcement?.proposeAt ?? .never)
     }
 
     /// A leader that no majority answered for one lease stops: others cannot elect while it is heard.

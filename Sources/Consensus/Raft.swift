@@ -175,9 +175,9 @@ public struct Raft<Document: RegisterDocument>: Sendable {
     /// When to step next if no event comes before. Never in the past after a step.
     public var nextWake: Instant {
         switch role {
-        case .follower: min(campaignAt ?? .distantFuture, offerAt ?? .distantFuture)
+        case .follower: min(campaignAt ?? .never, offerAt ?? .never)
         case .candidate(let candidate):
-            min(candidate.deadline, candidate.nextSend, offerAt ?? .distantFuture)
+            min(candidate.deadline, candidate.nextSend, offerAt ?? .never)
         case .leader(let leader): leaderWake(leader)
         }
     }

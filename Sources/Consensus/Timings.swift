@@ -1,3 +1,5 @@
+@_exported public import Units
+
 /// Every time limit of the protocol, derived from the lease (protocol: Times).
 public struct Timings: Hashable, Sendable {
     /// The greatest error of a clock's rate that the protocol bears: 0.1 %.

@@ -1,9 +1,11 @@
+internal import Platform
+
 /// A request as the endpoints see it.
 struct HTTPRequest {
     let path: String
     var arguments: [(name: String, value: String)] = []
-    /// When it came, by `BootClock`: all parts of an answer are about one moment.
-    let now: Int64
+    /// When it came: all parts of an answer are about one moment.
+    let now: Instant
 
     /// The first value of an argument.
     subscript(name: String) -> String? { arguments.first { $0.name == name }?.value }

@@ -1,3 +1,5 @@
+internal import Platform
+
 /// Numbers as other programs write them, for texts that machines and people compare with theirs.
 enum Figures {
     /// `fixed(0.5, 2)` is "0.50".
@@ -20,8 +22,8 @@ enum Figures {
     }
 
     /// As Go prints a duration: "950ns", "157.2µs", "6.3ms", "1.25s".
-    static func duration(nanoseconds: Int64) -> String {
-        let value = Double(max(0, nanoseconds))
+    static func duration(_ length: Duration) -> String {
+        let value = Double(max(0, length.nanoseconds))
         switch value {
         case 0: return "0s"
         case ..<1e3: return short(value) + "ns"

@@ -15,7 +15,7 @@ enum FlyChecks {
     /// The bare word that Fly's machinery reads. 500 for a role that is not certain.
     static func role(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
         guard report.isValid(at: request.now) else { return .text(500, "unknown") }
-        let line = report.checks.role(at: Instant(nanoseconds: request.now))
+        let line = report.checks.role(at: request.now)
         return .text(line.isPassing ? 200 : 500, line.text)
     }
 
@@ -25,12 +25,12 @@ enum FlyChecks {
         let began = BootClock.now()
         let silence = CheckLine("agent", HTTPReport.silence, isPassing: false)
         let isValid = report.isValid(at: request.now)
-        let lines = isValid ? look(report.checks, Instant(nanoseconds: request.now)) : [silence]
-        let took = BootClock.now() - began
+        let lines = isValid ? look(report.checks, request.now) : [silence]
+        let took = began.elapsed
         let text = lines.map { line in
             let mark = line.isPassing ? "✓" : "✗"
             return
-                "[\(mark)] \(line.name): \(line.text) (\(Figures.duration(nanoseconds: line.took ?? took)))"
+                "[\(mark)] \(line.name): \(line.text) (\(Figures.duration(line.took ?? took)))"
         }
         return .text(lines.allSatisfy(\.isPassing) ? 200 : 500, text.joined(separator: "\n"))
     }

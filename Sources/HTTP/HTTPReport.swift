@@ -1,3 +1,4 @@
+public import Platform
 public import Supervision
 
 /// All that the checks on 5500 are answered from: one immutable value, published by the control thread.
@@ -5,11 +6,11 @@ public import Supervision
 /// Every claim carries the time until which it may be made, because the thread that would take it back may
 /// be stuck: an agent that hangs reads as not writable the moment its lease is over.
 public struct HTTPReport: Sendable {
-    /// BootClock time until which this node may call itself the writable primary: lease, open primary and
+    /// Until when this node may call itself the writable primary: lease, open primary and
     /// write probe all taken into account. `.min` on any other node.
-    public var writableUntil = Int64.min
-    /// BootClock time until which the rest may be believed without a newer report.
-    public var validUntil = Int64.min
+    public var writableUntil = Deadline.distantPast
+    /// Until when the rest may be believed without a newer report.
+    public var validUntil = Deadline.distantPast
     public var state = MemberState.starting
     public var role = MemberRole.none
     /// `streaming`, or nil. Patroni's other word, `in archive recovery`, takes a `restore_command`, and no
@@ -29,8 +30,8 @@ public struct HTTPReport: Sendable {
     /// The node's own, from the settings.
     public var tags: [String] = []
     public var checks = Checks()
-    /// BootClock time until which this primary may go on without a majority; `.min` on any other node.
-    public var leaseUntil = Int64.min
+    /// Until when this primary may go on without a majority; `.min` on any other node.
+    public var leaseUntil = Deadline.distantPast
     /// The duration of a new lease.
     public var leaseSeconds = 5.0
     public var probes: ProbeSilence?
@@ -56,8 +57,8 @@ public struct HTTPReport: Sendable {
     /// Why the node is as it is, for people; shown with each answer.
     public var reason: String?
     public var status: StatusReport
-    /// BootClock time until which `status.writable` may be repeated when it is true.
-    public var statusWritableUntil = Int64.min
+    /// Until when `status.writable` may be repeated when it is true.
+    public var statusWritableUntil = Deadline.distantPast
 
     /// For how many seconds the probes of the local Postgres did not pass.
     public struct ProbeSilence: Sendable {
@@ -112,8 +113,8 @@ public struct HTTPReport: Sendable {
     /// What is said for an agent that does not report.
     static let silence = "the agent has not reported in time"
 
-    public func isWritable(at now: Int64) -> Bool { isValid(at: now) && now < writableUntil }
-    public func isValid(at now: Int64) -> Bool { now < validUntil }
+    public func isWritable(at now: Instant) -> Bool { isValid(at: now) && now < writableUntil }
+    public func isValid(at now: Instant) -> Bool { now < validUntil }
 
     /// The local Postgres runs and answers.
     var isRunning: Bool { !role.isWithoutData && Self.isRunning(state, role) }

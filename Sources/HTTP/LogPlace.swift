@@ -1,11 +1,11 @@
+public import Platform
 public import Supervision
 
 /// Asks for the LSN of this node: up to where a primary has written, or a standby has replayed.
 public struct LogQuestion: Hashable, Sendable {
     /// The request is answered when this LSN is reached; nil asks for the current LSN.
     public let target: LSN?
-    /// `BootClock` time.
-    public let deadline: Int64
+    public let deadline: Deadline
 }
 
 /// Calls back once, from any thread, a moment after the deadline at the latest.
@@ -15,8 +15,8 @@ public typealias LogSource =
 /// `/lsn` and `/lsn/wait`: reading one's own writes from a standby.
 enum LogPlace {
     /// The timeout for the current LSN, which Postgres gives at once unless it hangs.
-    private static let timeout: Int64 = 2_000_000_000
-    private static let (usual, longest): (Int64, Int64) = (5_000_000_000, 60_000_000_000)
+    private static let timeout = Duration.seconds(2)
+    private static let (usual, longest) = (Duration.seconds(5), Duration.seconds(60))
 
     static let endpoints = [
         HTTPEndpoint(
@@ -34,20 +34,17 @@ enum LogPlace {
         guard let text = request["timeout"] else {
             return LogQuestion(target: target, deadline: request.now + usual)
         }
-        guard let time = nanoseconds(text), time <= longest else {
+        guard let time = duration(text), time <= longest else {
             throw BadRequest("timeout=\(text): must be a time such as 2s or 500ms, at most 60s")
         }
         return LogQuestion(target: target, deadline: request.now + time)
     }
 
-    private static func nanoseconds(_ text: String) -> Int64? {
+    private static func duration(_ text: String) -> Duration? {
         let digits = text.prefix { $0.isASCII && $0.isNumber }
-        let units: [String: Int64] = ["ms": 1_000_000, "s": 1_000_000_000]
-        guard let number = Int64(digits), let unit = units[String(text.dropFirst(digits.count))] else {
-            return nil
-        }
-        let (time, overflow) = number.multipliedReportingOverflow(by: unit)
-        return overflow ? nil : time
+        let units: [Substring: Duration] = ["ms": .milliseconds(1), "s": .seconds(1)]
+        guard let number = Int64(digits), let unit = units[text.dropFirst(digits.count)] else { return nil }
+        return unit * number
     }
 
     static func response(_ answer: WALAnswer) -> HTTPResponse {

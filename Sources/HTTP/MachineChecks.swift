@@ -52,9 +52,9 @@ public enum MachineChecks {
         let began = BootClock.now()
         do throws(SystemError) {
             let (isPassing, text) = try look()
-            return CheckLine(name, text, isPassing: isPassing, took: BootClock.now() - began)
+            return CheckLine(name, text, isPassing: isPassing, took: began.elapsed)
         } catch {
-            return CheckLine(name, "\(error)", isPassing: false, took: BootClock.now() - began)
+            return CheckLine(name, "\(error)", isPassing: false, took: began.elapsed)
         }
     }
 
@@ -87,7 +87,7 @@ public enum MachineChecks {
             return words.first { $0.hasPrefix(key) }.flatMap { Double($0.dropFirst(key.count)) }
         }
         func spent(_ seconds: Int, _ share: Double) -> String {
-            let waited = Figures.duration(nanoseconds: Int64(share / 100 * Double(seconds) * 1e9))
+            let waited = Figures.duration(.seconds(share / 100 * Double(seconds)))
             return "system spent \(waited) of the last"
         }
         for seconds in [10, 60, 300] {

@@ -4,8 +4,7 @@ internal import Supervision
 /// What metrics are made from: one report at one moment.
 struct Scrape {
     let report: HTTPReport
-    /// By `BootClock`.
-    let now: Int64
+    let now: Instant
     let process: ProcessFigures
 
     /// None that are too old to say something about now.
@@ -13,8 +12,8 @@ struct Scrape {
         report.statistics.flatMap { now - $0.takenAt < PostgresStatistics.validity ? $0 : nil }
     }
 
-    func seconds(until instant: Int64) -> Double {
-        instant > now ? Double(instant - now) / 1e9 : 0
+    func seconds(until instant: Deadline) -> Double {
+        max(0, (instant - now) / .seconds(1))
     }
 }
 

@@ -214,6 +214,6 @@ extension Scrape {
     /// As `/flycheck/…` answers at this moment.
     fileprivate var failingChecks: [String] {
         guard report.isValid(at: now) else { return Checks.Name.allCases.map(\.rawValue) }
-        return report.checks.failing(at: Instant(nanoseconds: now))
+        return report.checks.failing(at: now)
     }
 }

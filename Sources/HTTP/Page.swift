@@ -5,7 +5,7 @@ internal import Supervision
 /// puts in what has changed, so that there is one place where it is drawn.
 struct Page {
     let report: HTTPReport
-    let now: Int64
+    let now: Instant
 
     private var status: StatusReport { report.status }
     var isValid: Bool { report.isValid(at: now) }

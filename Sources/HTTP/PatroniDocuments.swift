@@ -8,7 +8,7 @@ enum PatroniDocuments {
     private static let lastNode = Mutex<(document: NodeDocument, body: [UInt8])?>(nil)
 
     /// `/patroni`, and the body of every check.
-    static func node(_ report: HTTPReport, _ now: Int64) -> [UInt8] {
+    static func node(_ report: HTTPReport, _ now: Instant) -> [UInt8] {
         let document = nodeDocument(report, now)
         if let last = lastNode.withLock({ $0 }), last.document == document { return last.body }
         let body = Endpoints.encode(document)
@@ -16,7 +16,7 @@ enum PatroniDocuments {
         return body
     }
 
-    private static func nodeDocument(_ report: HTTPReport, _ now: Int64) -> NodeDocument {
+    private static func nodeDocument(_ report: HTTPReport, _ now: Instant) -> NodeDocument {
         let line = report.own
         let isPrimary = report.role == .primary
         let statistics = report.statistics
@@ -45,7 +45,7 @@ enum PatroniDocuments {
     }
 
     /// A primary whose lease is over is none, whatever the last report said.
-    private static func reason(_ report: HTTPReport, _ now: Int64) -> String? {
+    private static func reason(_ report: HTTPReport, _ now: Instant) -> String? {
         if !report.isValid(at: now) { return HTTPReport.silence }
         if report.role == .primary, !report.isWritable(at: now) {
             return report.reason ?? "the primary may not write: its lease has expired, or it is not open yet"
@@ -61,7 +61,7 @@ enum PatroniDocuments {
     }
 
     /// `/cluster`.
-    static func cluster(_ report: HTTPReport, _ now: Int64) -> some Encodable {
+    static func cluster(_ report: HTTPReport, _ now: Instant) -> some Encodable {
         let status = report.status
         let members = status.members.map { line in
             ClusterDocument.Member(

@@ -1,11 +1,12 @@
 internal import Consensus
+public import Platform
 public import Supervision
 
 /// What Postgres said of itself when it was last asked. Put into text by whoever asks, once, and not by each
 /// scrape.
 public struct PostgresStatistics: Sendable {
-    /// One question's rows, and how long it took in nanoseconds.
-    public typealias Answer = (rows: [[String?]], took: Int64)
+    /// One question's rows, and how long it took.
+    public typealias Answer = (rows: [[String?]], took: Duration)
 
     /// A row of `pg_stat_replication`; the keys are the view's columns.
     struct Receiver: Encodable, Equatable, Sendable {
@@ -26,10 +27,9 @@ public struct PostgresStatistics: Sendable {
         }
     }
 
-    /// BootClock time.
-    let takenAt: Int64
-    /// As long as a check may go by it, in nanoseconds.
-    static let validity = CheckSample.validity.nanoseconds
+    let takenAt: Instant
+    /// As long as a check may go by it.
+    static let validity = CheckSample.validity
 
     /// "U used, R reserved, M max", as Fly's check says it.
     public let connections: CheckLine
@@ -65,7 +65,7 @@ public struct PostgresStatistics: Sendable {
     /// - Parameters:
     ///   - answers: to `questions`.
     ///   - server: address and port, for the label that postgres_exporter puts on everything.
-    public init?(_ answers: [Answer], server: String, at now: Int64) {
+    public init?(_ answers: [Answer], server: String, at now: Instant) {
         guard answers.count == Self.ownQuestions.count + PostgresView.all.count,
             let slots = answers[0].rows.first, slots.count == 3,
             let start = answers[1].rows.first, start.count == 2

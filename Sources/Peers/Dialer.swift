@@ -24,16 +24,16 @@ final class Dialer {
     var addresses: [SocketAddress] = []
     var timer: TimerID?
     /// When the last attempt began, and where to.
-    var lastAttempt: Int64?
+    var lastAttempt: Instant?
     var dialled: SocketAddress?
-    var openedAt: Int64?
+    var openedAt: Instant?
     /// Why it could not be reached since it last was: each reason is logged once.
     private(set) var failures: Set<String> = []
     private static let maxFailures = 8
     /// Of the last attempt, while there is no link.
     var failure: PeerFailure?
     var isLookingUp = false
-    private(set) var lookedUp: Int64?
+    private(set) var lookedUp: Instant?
     private var nextAddress = 0
     private var attempts = 0
     private var backoff: Backoff
@@ -65,7 +65,7 @@ final class Dialer {
 
     /// Takes the newest answer of the resolver. An empty one changes nothing: the last good addresses are
     /// worth more than none.
-    func lookedUp(_ found: [SocketAddress], at now: Int64) {
+    func lookedUp(_ found: [SocketAddress], at now: Instant) {
         isLookingUp = false
         lookedUp = now
         guard !found.isEmpty, found != addresses else { return }
@@ -91,11 +91,12 @@ final class Dialer {
 
     /// How long to wait after a failed attempt or a lost link. Counted from the beginning of that attempt:
     /// one that used up its time in silence is repeated at once.
-    func wait(at now: Int64, _ limits: PeerLimits, using random: inout some RandomNumberGenerator) -> Duration
+    func wait(at now: Instant, _ limits: PeerLimits, using random: inout some RandomNumberGenerator)
+        -> Duration
     {
         let wait = backoff.next(using: &random)
         guard let lastAttempt else { return wait }
-        return max(limits.firstRetry, wait - .nanoseconds(now - lastAttempt))
+        return max(limits.firstRetry, wait - (now - lastAttempt))
     }
 
     /// Whether a link of it is open to that very process.

@@ -20,7 +20,7 @@ enum LinkSocket {
         try Sockets.set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
         try Sockets.set(socket, Int32(IPPROTO_TCP), keepIdle, idleSeconds)
         try Sockets.set(socket, Int32(IPPROTO_TCP), keepInterval, 1)
-        let unacknowledged = limits.unacknowledged.nanoseconds / 1_000_000
+        let unacknowledged = limits.unacknowledged.milliseconds
         try Sockets.set(socket, Int32(IPPROTO_TCP), userTimeout, Int32(clamping: unacknowledged))
         try Sockets.set(socket, Int32(IPPROTO_TCP), notSentLowWater, unsentBytes)
     }

@@ -135,7 +135,7 @@ extension PeerNetwork {
 
     /// A sign of life from a peer that has no open link: not worth waiting for the next attempt.
     func dialSoon(_ dialer: Dialer) {
-        let sinceLast = dialer.lastAttempt.map { Duration.nanoseconds(BootClock.now() - $0) }
+        let sinceLast = dialer.lastAttempt.map { $0.elapsed }
         let wait = sinceLast.map { max(.zero, limits.firstRetry - $0) } ?? .zero
         // An attempt that has just begun is as good as a new one.
         if wait == .zero, dialer.link?.phase == .connecting { dialer.link?.end(.dropped) }
@@ -161,7 +161,7 @@ extension PeerNetwork {
     private func lookUpIfStale(_ dialer: Dialer) {
         guard !dialer.isLiteral, !dialer.isLookingUp else { return }
         let now = BootClock.now()
-        if let last = dialer.lookedUp, now - last < limits.lookup.nanoseconds { return }
+        if let last = dialer.lookedUp, now - last < limits.lookup { return }
         dialer.isLookingUp = true
         let endpoint = dialer.endpoint
         resolver.resolve(endpoint.host, port: endpoint.port) { [weak self, weak dialer] answer in

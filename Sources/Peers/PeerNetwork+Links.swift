@@ -153,8 +153,8 @@ extension PeerNetwork: LinkOwner {
         if let dialer = dialers[endpoint], dialer.link === link {
             dialer.link = nil
             abandonSuccessor(of: dialer)
-            let lived = dialer.openedAt.map { BootClock.now() - $0 } ?? 0
-            if lived >= limits.longestRetry.nanoseconds { dialer.forgetFailures() }
+            let lived = dialer.openedAt?.elapsed ?? .zero
+            if lived >= limits.longestRetry { dialer.forgetFailures() }
             dialer.openedAt = nil
             if peer == nil, case .lost(let reason) = end {
                 dialer.failure = .noAnswer(reason)

@@ -2,14 +2,14 @@ import Consensus
 
 /// Counts what happens within one stretch of time after the other.
 struct RateLimit {
-    private let window: Int64
-    private var began: Int64?
+    private let window: Duration
+    private var began: Instant?
     private var count = 0
 
-    init(window: Duration = .seconds(1)) { self.window = window.nanoseconds }
+    init(window: Duration = .seconds(1)) { self.window = window }
 
     /// Whether one more may happen in this stretch.
-    mutating func admits(_ limit: Int, at now: Int64) -> Bool {
+    mutating func admits(_ limit: Int, at now: Instant) -> Bool {
         if began.map({ now - $0 >= window }) ?? true {
             began = now
             count = 0

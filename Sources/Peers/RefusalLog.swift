@@ -16,7 +16,7 @@ struct RefusalLog {
 
     let interval: Duration
     private var all: RateLimit
-    private var lastLogged: [Entry: Int64] = [:]
+    private var lastLogged: [Entry: Instant] = [:]
     /// Held back since the last one that was let through.
     private(set) var heldBack: UInt64 = 0
 
@@ -26,9 +26,9 @@ struct RefusalLog {
     }
 
     /// Whether to tell this one; then also how many were held back before it.
-    mutating func admits(_ reason: RefusalReason, from address: String, at now: Int64) -> UInt64? {
+    mutating func admits(_ reason: RefusalReason, from address: String, at now: Instant) -> UInt64? {
         let entry = Entry(address: address, kind: reason.kind)
-        if let last = lastLogged[entry], now - last < interval.nanoseconds {
+        if let last = lastLogged[entry], now - last < interval {
             heldBack += 1
             return nil
         }

@@ -172,24 +172,23 @@ public final class ChildProcess {
     /// Waits for the end and reads captured output meanwhile.
     ///
     /// - Parameters:
-    ///   - deadline: of `BootClock`.
     ///   - onOutput: sees each captured piece as it comes (progress); the tail is kept besides.
     /// - Returns: nil when the program still runs at the deadline.
     public func wait(
-        until deadline: Int64 = .max, onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
+        until deadline: Deadline = .never, onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
     ) -> Exit? {
         while true {
             if let exit = exitIfEnded() {
                 drain(onOutput)
                 return exit
             }
-            let left = deadline == .max ? -1 : max(0, (deadline - BootClock.now() + 999_999) / 1_000_000)
+            let left = deadline.pollTimeout
             if left == 0 { return nil }
             var waits = [pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)]
             for capture in captures.values where capture.fd >= 0 {
                 waits.append(pollfd(fd: capture.fd, events: Int16(POLLIN), revents: 0))
             }
-            _ = poll(&waits, nfds_t(waits.count), Int32(clamping: left))
+            _ = poll(&waits, nfds_t(waits.count), left)
             for stream in [Stream.output, .error] { readPiece(stream, onOutput) }
         }
     }
@@ -214,12 +213,12 @@ public final class ChildProcess {
 
     /// Runs a program to its end.
     ///
-    /// - Parameter deadline: of `BootClock`; a program that still runs then is killed, with its process
+    /// - Parameter deadline: a program that still runs then is killed, with its process
     ///   group.
     /// - Returns: how it ended (by signal 9 at the deadline) with the tails of what it wrote.
     public static func run(
         _ executable: String, _ arguments: [String] = [], environment: [String: String]? = nil,
-        workingDirectory: String? = nil, until deadline: Int64, captureLimit: Int = 64 * 1024
+        workingDirectory: String? = nil, until deadline: Deadline, captureLimit: Int = 64 * 1024
     ) throws(SystemError) -> (exit: Exit, output: String, error: String) {
         let child = try spawn(
             executable: executable, arguments: arguments, environment: environment,
@@ -237,14 +236,14 @@ public final class ChildProcess {
     ///   - stopping: the signal and the time that `stop` gets.
     /// - Returns: nil when the program was stopped.
     public func finish(
-        until deadline: Int64 = .max, every interval: Duration = .milliseconds(100),
+        until deadline: Deadline = .never, every interval: Duration = .milliseconds(100),
         stopping: (signal: Int32, within: Duration?) = (killSignal, nil),
         isWanted: () throws -> Bool = { true },
         onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
     ) throws -> Exit? {
         repeat {
             if let exit = wait(until: Deadline.after(interval), onOutput: onOutput) { return exit }
-        } while try !Deadline.isPast(deadline) && isWanted()
+        } while try !deadline.isPast && isWanted()
         try stop(by: stopping.signal, within: stopping.within)
         return nil
     }
@@ -259,7 +258,7 @@ public final class ChildProcess {
         -> Exit?
     {
         if number != SIGKILL || kill(-pid, SIGKILL) != 0 { try signal(number) }
-        return wait(until: limit.map(Deadline.after) ?? .max)
+        return wait(until: limit.map(Deadline.after) ?? .never)
     }
 
     // MARK: Captured output

@@ -1,19 +1,30 @@
 internal import CLinux
 internal import Glibc
+public import Synchronization
 
 /// The clock of every lease, promise and deadline: it runs on while the machine sleeps and is never set.
 public enum BootClock {
-    /// Nanoseconds of CLOCK_BOOTTIME.
-    public static func now() -> Int64 {
+    public static func now() -> Instant {
         var time = timespec()
         clock_gettime(CLOCK_BOOTTIME, &time)
-        return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
+        return Instant(nanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec))
+    }
+}
+
+extension Instant: AtomicRepresentable {
+    public static func encodeAtomicRepresentation(_ value: consuming Instant) -> Int64.AtomicRepresentation {
+        Int64.encodeAtomicRepresentation(value.nanoseconds)
     }
 
-    /// Lets the calling thread rest, to the millisecond. Never on the control thread.
-    public static func sleep(nanoseconds: Int64) {
-        let end = now() + nanoseconds
-        while now() < end { poll(nil, 0, Int32(clamping: (end - now()) / 1_000_000 + 1)) }
+    public static func decodeAtomicRepresentation(_ stored: consuming Int64.AtomicRepresentation) -> Instant {
+        Instant(nanoseconds: Int64.decodeAtomicRepresentation(stored))
+    }
+}
+
+extension timespec {
+    init(_ instant: Instant) {
+        let (seconds, rest) = Int(instant.nanoseconds).quotientAndRemainder(dividingBy: 1_000_000_000)
+        self.init(tv_sec: seconds, tv_nsec: rest)
     }
 }
 

@@ -1,21 +1,29 @@
 internal import CLinux
+internal import Glibc
+@_exported public import Units
 
-/// Times of `BootClock` from now on.
-public enum Deadline {
-    public static func after(_ duration: Duration) -> Int64 {
-        let (seconds, attoseconds) = duration.components
-        return BootClock.now() + seconds * 1_000_000_000 + attoseconds / 1_000_000_000
+/// The instant at which a wait ends, or `.never`.
+public typealias Deadline = Instant
+
+extension Instant {
+    public static func after(_ duration: Duration) -> Deadline { BootClock.now() + duration }
+
+    public var isPast: Bool { BootClock.now() >= self }
+    public var elapsed: Duration { BootClock.now() - self }
+    /// Zero once it is past.
+    public var remaining: Duration { max(.zero, self - BootClock.now()) }
+
+    /// What remains as poll(2) takes it: milliseconds, rounded up.
+    public var pollTimeout: Int32 {
+        self == .never ? -1 : Int32(clamping: (remaining + .nanoseconds(999_999)).milliseconds)
     }
-
-    public static func isPast(_ deadline: Int64) -> Bool { BootClock.now() >= deadline }
 
     /// The poll interval for something that is usually quick: a tenth of the time since `start`.
     ///
     /// A Postgres that replays WAL for minutes writes a line to the server log for each session that it
     /// refuses.
-    public static func rest(since start: Int64, within bounds: ClosedRange<Duration>) -> Duration {
-        let tenth = Duration.nanoseconds((BootClock.now() - start) / 10)
-        return min(max(tenth, bounds.lowerBound), bounds.upperBound)
+    public static func rest(since start: Instant, within bounds: ClosedRange<Duration>) -> Duration {
+        (start.elapsed / 10).clamped(to: bounds)
     }
 
     /// Tests a condition until it holds, at least once.
@@ -25,26 +33,12 @@ public enum Deadline {
     public static func poll(for timeout: Duration, every interval: Duration, until holds: () throws -> Bool)
         rethrows -> Bool
     {
-        let deadline = after(timeout)
-        while try !holds() {
-            if isPast(deadline) { return false }
-            pause(interval)
-        }
-        return true
+        try Wait.run(timeout, every: interval) { _ in try holds() ? true : nil } ?? false
     }
 
-    /// Sleeps between two polls of something that cannot be waited for.
+    /// Sleeps between two polls of something that cannot be waited for. Never on the control thread.
     public static func pause(_ duration: Duration) {
-        let (seconds, attoseconds) = duration.components
-        var time = timespec(tv_sec: Int(seconds), tv_nsec: Int(attoseconds / 1_000_000_000))
-        _ = nanosleep(&time, nil)
-    }
-}
-
-extension EventLoop {
-    /// Calls the handler after this time.
-    @discardableResult
-    public func after(_ duration: Duration, _ handler: @escaping () -> Void) -> TimerID {
-        at(Deadline.after(duration), handler)
+        var end = timespec(after(duration))
+        while clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, &end, nil) == EINTR {}
     }
 }

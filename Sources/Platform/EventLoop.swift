@@ -61,7 +61,7 @@ public final class EventLoop: @unchecked Sendable {
     private var registrations: [Registration?] = []
     private var lastSerial: UInt32 = 0
     private var timers = TimerHeap()
-    private var armedFor: Int64 = .max
+    private var armedFor = Instant.never
 
     public init() throws(SystemError) {
         epoll = try system("epoll_create1") { epoll_create1(Int32(EPOLL_CLOEXEC)) }
@@ -120,11 +120,16 @@ public final class EventLoop: @unchecked Sendable {
 
     // MARK: Times
 
-    /// Calls `handler` once, at `boottimeNanoseconds` of `BootClock` or as soon after as the loop gets to it.
+    /// Calls `handler` once, at `time` or as soon after as the loop gets to it.
     @discardableResult
-    public func at(_ boottimeNanoseconds: Int64, _ handler: @escaping () -> Void) -> TimerID {
+    public func at(_ time: Instant, _ handler: @escaping () -> Void) -> TimerID {
         assertOnLoop()
-        return TimerID(number: timers.insert(boottimeNanoseconds, handler))
+        return TimerID(number: timers.insert(time, handler))
+    }
+
+    @discardableResult
+    public func after(_ duration: Duration, _ handler: @escaping () -> Void) -> TimerID {
+        at(.after(duration), handler)
     }
 
     /// Forgets a timer; one that has fired or was cancelled before is no error.
@@ -146,6 +151,17 @@ public final class EventLoop: @unchecked Sendable {
             return mailbox.work.count == 1
         }
         if first { ring() }
+    }
+
+    /// Begins `work` on the loop's thread, and blocks the calling thread until it replies.
+    ///
+    /// - Returns: nil at the timeout: a loop that has stopped never replies.
+    public func call<Value: Sendable>(
+        within timeout: Duration, _ work: @escaping @Sendable (_ reply: @escaping (Value) -> Void) -> Void
+    ) throws(SystemError) -> Value? {
+        let replies = try MessageQueue<Value>(capacity: 1)
+        post { work { _ = replies.push($0) } }
+        return Wait.run(timeout, every: .zero) { replies.takeAll(within: $0.deadline.remaining).first }
     }
 
     /// Makes `run` return after the handler that runs now. May be called from any thread.
@@ -210,7 +226,7 @@ public final class EventLoop: @unchecked Sendable {
 
     private func fireTimers() {
         drain(timer)
-        armedFor = .max
+        armedFor = .never
         // Only what was due when we came here: a handler that sets a timer in the past must not starve the
         // rest.
         let now = BootClock.now()
@@ -223,10 +239,8 @@ public final class EventLoop: @unchecked Sendable {
         guard let earliest = timers.earliest, earliest != armedFor else { return }
         armedFor = earliest
         // Zero would disarm it; the past fires at once.
-        let time = max(1, earliest)
-        var setting = itimerspec()
-        setting.it_value.tv_sec = Int(time / 1_000_000_000)
-        setting.it_value.tv_nsec = Int(time % 1_000_000_000)
+        let time = max(Instant(nanoseconds: 1), earliest)
+        var setting = itimerspec(it_interval: timespec(), it_value: timespec(time))
         if timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &setting, nil) != 0 {
             fatalError("event loop: timerfd_settime failed with errno \(errno)")
         }

@@ -74,14 +74,14 @@ public final class GuardClient {
 
     /// - Parameter session: said as hello when given; without one only `state` can be asked.
     /// - Throws: `GuardFailure`; `.gone` when there is no guard.
-    public init(socketPath: String, session: Int64?, timeoutNanoseconds: Int64 = 2_000_000_000) throws {
+    public init(socketPath: String, session: Int64?, timeout: Duration = .seconds(2)) throws {
         do {
             fd = try Sockets.connect(to: .unix(socketPath), kind: .packets)
         } catch {
             throw GuardFailure.gone("\(error)")
         }
         guard let session else { return }
-        let answer = try request(.hello(session: session), timeoutNanoseconds: timeoutNanoseconds)
+        let answer = try request(.hello(session: session), timeout: timeout)
         if case .refused(_, _, let explanation) = answer { throw GuardFailure.gone(explanation) }
     }
 
@@ -92,10 +92,10 @@ public final class GuardClient {
     /// After `.silent` the answer may still come and would be taken for that of the next request: use a new
     /// client.
     public func request(
-        _ request: GuardRequest, timeoutNanoseconds: Int64 = 2_000_000_000,
+        _ request: GuardRequest, timeout: Duration = .seconds(2),
         onEvent: (GuardEvent) -> Void = { _ in }
     ) throws(GuardFailure) -> GuardAnswer {
-        let deadline = BootClock.now() + timeoutNanoseconds
+        let deadline = BootClock.now() + timeout
         try Self.send(request, to: fd)
         while true {
             switch try receive(until: deadline) {
@@ -106,13 +106,12 @@ public final class GuardClient {
         }
     }
 
-    func receive(until deadline: Int64) throws(GuardFailure) -> GuardPacket? {
+    func receive(until deadline: Deadline) throws(GuardFailure) -> GuardPacket? {
         while true {
             if let packet = try Self.receive(from: fd) { return packet }
-            let left = deadline - BootClock.now()
-            if left <= 0 { return nil }
+            if deadline.isPast { return nil }
             var wait = pollfd(fd: fd, events: Int16(POLLIN), revents: 0)
-            _ = poll(&wait, 1, Int32(clamping: left / 1_000_000 + 1))
+            _ = poll(&wait, 1, deadline.pollTimeout)
         }
     }
 
@@ -163,7 +162,7 @@ public final class GuardLink {
 
     private struct Pending {
         let timer: TimerID
-        let deadline: Int64
+        let deadline: Deadline
         let completion: Completion
     }
 
@@ -211,9 +210,9 @@ public final class GuardLink {
 
     /// Asks; `completion` is called exactly once, on the loop, and never before this returns.
     public func send(
-        _ request: GuardRequest, timeoutNanoseconds: Int64, _ completion: @escaping Completion
+        _ request: GuardRequest, timeout: Duration, _ completion: @escaping Completion
     ) {
-        let deadline = BootClock.now() + timeoutNanoseconds
+        let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
         pending.append(Pending(timer: timer, deadline: deadline, completion: completion))
         guard fd >= 0 else { return loseSoon(.gone("the connection was lost before")) }
@@ -231,7 +230,7 @@ public final class GuardLink {
     }
 
     /// It may be we who were held up, with the answer long there: that must not cost a healthy Postgres.
-    private func expire(at deadline: Int64) {
+    private func expire(at deadline: Deadline) {
         readAll()
         if pending.contains(where: { $0.deadline <= deadline }) { lose(.silent) }
     }
@@ -259,7 +258,7 @@ public final class GuardLink {
     }
 
     private func loseSoon(_ failure: GuardFailure) {
-        loop.at(0) { [weak self] in self?.lose(failure) }
+        loop.at(.zero) { [weak self] in self?.lose(failure) }
     }
 
     private func lose(_ failure: GuardFailure) {

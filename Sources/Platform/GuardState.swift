@@ -16,15 +16,14 @@ public struct GuardState: Hashable, Sendable {
     public struct Exit: Hashable, Sendable {
         /// Exit status, or minus the signal.
         public let code: Int32
-        /// When, on `BootClock`.
-        public let at: Int64
+        public let at: Instant
     }
 
     public let mode: Mode
     /// The armed epoch; nil when none is.
     public let epoch: UInt64?
-    /// Until when the armed epoch may write, on `BootClock`; 0 when none is armed.
-    public let deadline: Int64
+    /// Until when the armed epoch may write; 0 when none is armed.
+    public let deadline: Deadline
     /// The highest epoch that was ever disarmed; it and all before it can never be armed again.
     public let disarmed: UInt64
     /// Nil is the proof of death: no process of the Postgres that the guard started is left.
@@ -32,8 +31,8 @@ public struct GuardState: Hashable, Sendable {
     /// The postmaster's start in clock ticks since boot, which tells it from another process of its number.
     public let startTime: UInt64
     public let exit: Exit?
-    /// When the last kill was complete, on `BootClock`; nil when this Postgres was not killed.
-    public let killedAt: Int64?
+    /// When the last kill was complete; nil when this Postgres was not killed.
+    public let killedAt: Instant?
     public let ending: Ending
     /// A kill has left processes in the kernel, and all have SIGKILL pending. A guard of release 0.2 does not
     /// tell.
@@ -58,12 +57,12 @@ public struct GuardState: Hashable, Sendable {
         else { return nil }
         self.mode = mode
         self.epoch = epoch == 0 ? nil : epoch
-        self.deadline = deadline
+        self.deadline = Deadline(nanoseconds: deadline)
         self.disarmed = disarmed
         self.postmaster = postmaster == 0 ? nil : postmaster
         self.startTime = startTime
         self.exit = exit
-        self.killedAt = killedAt == 0 ? nil : killedAt
+        self.killedAt = killedAt == 0 ? nil : Instant(nanoseconds: killedAt)
         self.ending = ending
         isDoomed = values["doomed"] == "1"
     }
@@ -71,7 +70,7 @@ public struct GuardState: Hashable, Sendable {
     private static func exit(_ text: Substring) -> Exit? {
         let parts = text.split(separator: ":")
         guard parts.count == 2, let code = Int32(parts[0]), let at = Int64(parts[1]) else { return nil }
-        return Exit(code: code, at: at)
+        return Exit(code: code, at: Instant(nanoseconds: at))
     }
 }
 
@@ -83,9 +82,9 @@ public enum GuardRequest: Hashable, Sendable {
     /// Postgres with `-D` and the guard's own data directory, then `arguments`; `environment` is added to the
     /// guard's.
     case start(standby: Bool, arguments: [String], environment: [String: String])
-    /// Gives Postgres the right to write until `deadline` (`BootClock`).
-    case arm(epoch: UInt64, deadline: Int64)
-    case renew(epoch: UInt64, deadline: Int64)
+    /// Gives Postgres the right to write until `deadline`.
+    case arm(epoch: UInt64, deadline: Deadline)
+    case renew(epoch: UInt64, deadline: Deadline)
     /// Takes the right back; only while Postgres is dead or certainly in recovery. MUST NOT be sent once
     /// promotion was asked for: kill instead.
     case disarm(epoch: UInt64)
@@ -107,8 +106,8 @@ public enum GuardRequest: Hashable, Sendable {
                 (["start \(standby ? "standby" : "primary")"]
                     + environment.sorted { $0.key < $1.key }.map { "e\($0)=\($1)" }
                     + arguments.map { "a\($0)" }).joined(separator: Self.separator)
-            case .arm(let epoch, let deadline): "arm \(epoch) \(deadline)"
-            case .renew(let epoch, let deadline): "renew \(epoch) \(deadline)"
+            case .arm(let epoch, let deadline): "arm \(epoch) \(deadline.nanoseconds)"
+            case .renew(let epoch, let deadline): "renew \(epoch) \(deadline.nanoseconds)"
             case .disarm(let epoch): "disarm \(epoch)"
             case .stop(let how, let bound): "stop \(how.rawValue) \(bound)"
             case .kill: "kill"

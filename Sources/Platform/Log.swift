@@ -35,11 +35,10 @@ public enum Log {
     public static func notice(_ text: String, _ fields: Fields = []) { writer.write(.notice, text, fields) }
     public static func info(_ text: String, _ fields: Fields = []) { writer.write(.info, text, fields) }
 
-    /// Waits until all lines said so far are written, for `seconds` at most: the last act before the process
+    /// Waits until all lines said so far are written, for `timeout` at most: the last act before the process
     /// ends.
-    public static func flush(seconds: Double = 1) {
-        let deadline = BootClock.now() + Int64(seconds * 1e9)
-        while writer.isBusy, BootClock.now() < deadline { usleep(1000) }
+    public static func flush(within timeout: Duration = .seconds(1)) {
+        Deadline.poll(for: timeout, every: .milliseconds(1)) { !writer.isBusy }
     }
 
     /// One JSON object per line instead of text; the journal has its own form.

@@ -44,10 +44,10 @@ public final class MessageQueue<Element: Sendable>: Sendable {
     }
 
     /// Like `takeAll`, but for a while at most. Empty when nothing came, or the queue is closed and used up.
-    public func takeAll(withinNanoseconds wait: Int64) -> [Element] {
+    public func takeAll(within timeout: Duration) -> [Element] {
         let taken = takeWaiting()
         if !taken.isEmpty { return taken }
-        waitForBell(milliseconds: Int32(clamping: (max(0, wait) + 999_999) / 1_000_000))
+        waitForBell(until: .after(timeout))
         return takeWaiting()
     }
 
@@ -59,9 +59,9 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         _ = eventfd_write(bell, 1)
     }
 
-    private func waitForBell(milliseconds: Int32 = -1) {
+    private func waitForBell(until deadline: Deadline = .never) {
         var wait = pollfd(fd: bell, events: Int16(POLLIN), revents: 0)
-        _ = poll(&wait, 1, milliseconds)
+        _ = poll(&wait, 1, deadline.pollTimeout)
         var counter: UInt64 = 0
         // Another consumer may have been faster; the state is looked at again in any case.
         _ = read(bell, &counter, 8)

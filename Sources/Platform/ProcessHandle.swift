@@ -29,18 +29,17 @@ public final class ProcessHandle {
     }
 
     /// Whether the process has ended (a zombie has).
-    public var hasEnded: Bool { waitUntilGone(until: 0) }
+    public var hasEnded: Bool { waitUntilGone(until: .zero) }
 
     /// Waits for the end of the process (a zombie has ended).
     ///
-    /// - Parameter deadline: of `BootClock`.
     /// - Returns: false when it still runs then.
-    public func waitUntilGone(until deadline: Int64) -> Bool {
+    public func waitUntilGone(until deadline: Deadline) -> Bool {
         while true {
-            let left = max(0, (deadline - BootClock.now() + 999_999) / 1_000_000)
+            let left = deadline.pollTimeout
             var wait = pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)
             if poll(&wait, 1, Int32(clamping: left)) > 0 { return true }
-            if BootClock.now() >= deadline { return false }
+            if deadline.isPast { return false }
         }
     }
 }

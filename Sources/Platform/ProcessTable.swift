@@ -113,11 +113,10 @@ public enum ProcessTable {
     /// All are stopped first, so that none commits or forks while the others are ended. Looks again until a
     /// whole pass finds nothing. Must not be called by a process that has this working directory itself.
     ///
-    /// - Parameter deadline: of `BootClock`.
     /// - Returns: how many were signalled.
     /// - Throws: `Survivors` when some are left at the deadline; Postgres must then be taken for alive.
     @discardableResult
-    public static func killAll(inDirectory directory: String, uid: UInt32, until deadline: Int64) throws
+    public static func killAll(inDirectory directory: String, uid: UInt32, until deadline: Deadline) throws
         -> Int
     {
         var signalled: Set<Int32> = []
@@ -125,7 +124,7 @@ public enum ProcessTable {
             let alive = try processes(inDirectory: directory).filter { $0.pid != getpid() }
             let ours = alive.filter { $0.uid == uid }
             if ours.isEmpty { return signalled.count }
-            if BootClock.now() >= deadline { throw Survivors(directory: directory, processes: ours) }
+            if deadline.isPast { throw Survivors(directory: directory, processes: ours) }
             for signal in [SIGSTOP, SIGKILL] {
                 for entry in ours { try ProcessHandle(entry)?.signal(signal) }
             }

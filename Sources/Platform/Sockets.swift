@@ -81,11 +81,13 @@ public enum Sockets {
     /// server has, nor one in TIME_WAIT, and a busy source runs out of ports.
     private static let bindAddressNoPort: Int32 = 24
 
-    /// Begins to connect a socket whose reads and writes block, each for at most `seconds`. The first of them
+    /// Begins to connect a socket whose reads and writes block, each for at most `timeout`. The first of them
     /// says how the connection ended.
-    public static func connectBlocking(to address: SocketAddress, seconds: Int) throws(SystemError) -> Int32 {
+    public static func connectBlocking(to address: SocketAddress, timeout: Duration) throws(SystemError)
+        -> Int32
+    {
         let fd = try connect(to: address)
-        var limit = timeval(tv_sec: seconds, tv_usec: 0)
+        var limit = timeval(tv_sec: Int(timeout.wholeSeconds), tv_usec: 0)
         try closingOnFailure(fd) { () throws(SystemError) in
             try system("fcntl") { fcntl(fd, F_SETFL, 0) }
             for option in [SO_RCVTIMEO, SO_SNDTIMEO] {

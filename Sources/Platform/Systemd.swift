@@ -8,11 +8,10 @@ public enum Systemd {
     @discardableResult
     public static func notify(_ state: String) -> Bool { sd_notify(0, state) > 0 }
 
-    /// How often "WATCHDOG=1" is expected at most, in nanoseconds; nil when no watchdog is set for this
-    /// process.
-    public static var watchdogInterval: Int64? {
+    /// How often "WATCHDOG=1" is expected at most; nil when no watchdog is set for this process.
+    public static var watchdogInterval: Duration? {
         var microseconds: UInt64 = 0
-        return sd_watchdog_enabled(0, &microseconds) > 0 ? Int64(microseconds) * 1000 : nil
+        return sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
     }
 
     /// Sends one entry to the journal, each field as `NAME=value`.

@@ -1,8 +1,8 @@
 /// A warning that may come up a thousand times a second: says it once in ten seconds, with the count of those
 /// held back.
 public struct ThrottledWarning: Sendable {
-    private static let interval: Int64 = 10_000_000_000
-    private var quietUntil: Int64 = .min
+    private static let interval = Duration.seconds(10)
+    private var quietUntil = Deadline.distantPast
     private var heldBack = 0
 
     public init() {}
@@ -12,7 +12,7 @@ public struct ThrottledWarning: Sendable {
     }
 
     /// - Returns: what is to be said with it; nil when it is held back.
-    mutating func admit(at now: Int64) -> Log.Fields? {
+    mutating func admit(at now: Instant) -> Log.Fields? {
         if now < quietUntil {
             heldBack += 1
             return nil

@@ -2,7 +2,7 @@
 /// outnumber the living.
 struct TimerHeap {
     struct Entry {
-        let time: Int64
+        let time: Instant
         let number: UInt64
     }
 
@@ -15,7 +15,7 @@ struct TimerHeap {
         (left.time, left.number) < (right.time, right.number)
     }
 
-    mutating func insert(_ time: Int64, _ handler: @escaping () -> Void) -> UInt64 {
+    mutating func insert(_ time: Instant, _ handler: @escaping () -> Void) -> UInt64 {
         let number = nextNumber
         nextNumber += 1
         handlers[number] = handler
@@ -30,7 +30,7 @@ struct TimerHeap {
     }
 
     /// The time of the first timer that still lives.
-    var earliest: Int64? {
+    var earliest: Instant? {
         mutating get {
             while let first = heap.first, handlers[first.number] == nil { removeFirst() }
             return heap.first?.time
@@ -38,7 +38,7 @@ struct TimerHeap {
     }
 
     /// Takes the numbers of all timers due at `now`, in order. Each stays cancellable until `takeHandler`.
-    mutating func takeDue(at now: Int64) -> [UInt64] {
+    mutating func takeDue(at now: Instant) -> [UInt64] {
         var due: [UInt64] = []
         while let first = heap.first, first.time <= now {
             removeFirst()

@@ -51,10 +51,10 @@ public final class WorkerThread: Sendable {
         if !accepted { throw Overloaded(thread: name, capacity: capacity) }
     }
 
-    /// The same for a job that may hang: `completion` comes once, with nil when `deadline` (a time of
-    /// `BootClock`) comes first. The job is not ended by that.
+    /// The same for a job that may hang: `completion` comes once, with nil when `deadline` comes first.
+    /// The job is not ended by that.
     public func submit<Result: Sendable>(
-        _ job: @escaping @Sendable () -> Result, until deadline: Int64,
+        _ job: @escaping @Sendable () -> Result, until deadline: Deadline,
         then completion: @escaping (Result?) -> Void
     ) throws(Overloaded) {
         var isOver = false

@@ -33,7 +33,7 @@ struct AgentAccounts {
                 (step.member, step.ticket) = (progress.member, progress.text)
                 if let outcome = try follow(step, last: &progress) { return outcome }
             }
-            guard BootClock.now() < limit else {
+            guard !limit.isPast else {
                 throw PostgresError(.server(.cannotConnectNow), "", "\(progress.text); nothing was changed")
             }
             Deadline.pause(.milliseconds(100))
@@ -55,7 +55,7 @@ struct AgentAccounts {
             case .notNow: return nil
             case .ticket, .olderAgent, .forgotten: throw lost
             case .silent:
-                guard BootClock.now() - heardAt < silence.nanoseconds else { throw lost }
+                guard heardAt.elapsed < silence else { throw lost }
                 Deadline.pause(.milliseconds(100))
                 continue
             case .running: break

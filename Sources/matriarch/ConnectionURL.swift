@@ -82,7 +82,7 @@ struct ConnectionURL {
         case .libpq:
             // A lost machine does not refuse connections, so without a timeout libpq tries the next host
             // minutes later.
-            return "postgresql://\(login)@\(list(hosts))\(path)?connect_timeout=\(timeout.components.seconds)"
+            return "postgresql://\(login)@\(list(hosts))\(path)?connect_timeout=\(timeout.wholeSeconds)"
         case .single:
             // The driver has no second host to try, so a member that is down now is passed over.
             let host = hosts.first(where: \.isReachable) ?? hosts.first

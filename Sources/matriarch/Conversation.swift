@@ -154,20 +154,7 @@ struct StatusPoller {
         _ timeout: Duration, every interval: Duration,
         for outcome: (StatusReport?) throws(Failure) -> Outcome?
     ) throws(Failure) -> Outcome? {
-        let end = Deadline.after(timeout)
-        return try wait(every: interval, until: end, for: outcome)
-    }
-
-    /// The same with a deadline that may move.
-    mutating func wait<Outcome, Failure>(
-        every interval: Duration, until end: @autoclosure () -> Int64,
-        for outcome: (StatusReport?) throws(Failure) -> Outcome?
-    ) throws(Failure) -> Outcome? {
-        while true {
-            if let outcome = try outcome(poll()) { return outcome }
-            if Deadline.isPast(end()) { return nil }
-            Deadline.pause(interval)
-        }
+        try Wait.run(timeout, every: interval) { _ throws(Failure) in try outcome(poll()) }
     }
 }
 

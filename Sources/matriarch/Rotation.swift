@@ -64,7 +64,7 @@ struct Rotation {
         if let outcome { return outcome }
         throw Failure(
             poller.codeWhenLate,
-            "not done within \(Self.timeout.components.seconds) s, and the cluster keeps trying: \(lacking)")
+            "not done within \(Self.timeout.wholeSeconds) s, and the cluster keeps trying: \(lacking)")
     }
 
     /// - Returns: the version of the document that holds the rotation.

@@ -92,7 +92,7 @@ extension BadInput {
                 ], standardOutput: .discard, standardError: .discard)
             defer {
                 try? prometheus.signal(SIGKILL)
-                _ = prometheus.wait(until: BootClock.now() + 5_000_000_000)
+                _ = prometheus.wait(until: .after(.seconds(5)))
             }
             try waitUntil("Prometheus knows that it is writable, and our rules") {
                 let query = "http://\(server)/api/v1/query?query=matriarch_writable==1"
@@ -171,7 +171,7 @@ private final class Exporter {
 
     func stop() {
         try? process.signal(SIGKILL)
-        _ = process.wait(until: BootClock.now() + 5_000_000_000)
+        _ = process.wait(until: .after(.seconds(5)))
     }
 }
 

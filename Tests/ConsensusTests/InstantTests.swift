@@ -10,7 +10,7 @@ import Testing
     @Test(arguments: lengths)
     func aLengthBeyondTheClockLeadsToItsEnd(_ length: Duration) {
         let now = Instant.zero + .seconds(3 * 86_400)
-        #expect(now + length == .distantFuture)
+        #expect(now + length == .never)
         let longAgo = now - length
         let later = now + .seconds(1)
         #expect(later - longAgo > .seconds(106_750 * 86_400))
@@ -20,6 +20,6 @@ import Testing
     @Test func whatTheClockCanShowIsExact() {
         #expect(Duration.nanoseconds(Int64.max).nanoseconds == .max)
         #expect(Duration.nanoseconds(Int64.min).nanoseconds == .min)
-        #expect(Instant.distantFuture - Instant.zero == .nanoseconds(Int64.max))
+        #expect(Instant.never - Instant.zero == .nanoseconds(Int64.max))
     }
 }

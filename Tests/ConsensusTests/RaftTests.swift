@@ -51,7 +51,7 @@ import Testing
 
     @Test func anEmptyMemberSleepsForEver() {
         let raft = raft()
-        #expect(raft.nextWake == .distantFuture)
+        #expect(raft.nextWake == .never)
     }
 
     /// tmpfs may know a later term than the disk: the promise still binds, and so does its term.

@@ -23,10 +23,10 @@ import Testing
         until what: String, sourceLocation: SourceLocation = #_sourceLocation,
         _ condition: @escaping () -> Bool
     ) {
-        let end = BootClock.now() + 60_000_000_000
+        let end = BootClock.now() + .seconds(60)
         func look() {
             if condition() || BootClock.now() > end { return loop.stop() }
-            loop.at(BootClock.now() + 1_000_000, look)
+            loop.after(.milliseconds(1), look)
         }
         look()
         loop.run()

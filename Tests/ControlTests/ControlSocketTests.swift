@@ -205,7 +205,7 @@ struct ControlSocketTests {
             let result = try ChildProcess.run(
                 "/usr/bin/setpriv",
                 ["--reuid=nobody", "--clear-groups", "/usr/bin/perl", "-e", script, agent.path, command],
-                until: BootClock.now() + 10_000_000_000)
+                until: .after(.seconds(10)))
             #expect(result.output.contains(code), "\(command): \(result.output)\(result.error)")
         }
     }

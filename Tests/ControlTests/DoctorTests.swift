@@ -96,7 +96,7 @@ import Testing
         var clock = ClockReading()
         clock.milliseconds += offset - 60_000
         let answers = PeerQuestions.Answers(all: [
-            .init(member: "pg2", value: clock, arrivedAt: BootClock.now(), took: 120_000_000_000)
+            .init(member: "pg2", value: clock, arrivedAt: BootClock.now(), took: .seconds(120))
         ])
         let finding = Doctor.clockFindings(answers, beside: "pg1").first
         #expect(finding?.node == "pg2" && finding?.text.contains(words) == true)

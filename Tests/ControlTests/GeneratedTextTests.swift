@@ -19,7 +19,7 @@ import Testing
             echo "${COMPREPLY[@]}"
             """
         let path = try directory.write(script, to: "script")
-        let limit = BootClock.now() + 60_000_000_000
+        let limit = BootClock.now() + .seconds(60)
         let (exit, output, error) = try ChildProcess.run("/bin/bash", [path] + words, until: limit)
         #expect(exit == .status(0), "\(error)")
         return output.split(whereSeparator: \.isWhitespace).map(String.init)
@@ -47,7 +47,7 @@ import Testing
         let path = try directory.write(script, to: "script")
         func offers(_ typed: String) throws -> [String] {
             let words = ["--no-config", path, typed]
-            let limit = BootClock.now() + 60_000_000_000
+            let limit = BootClock.now() + .seconds(60)
             let (exit, output, error) = try ChildProcess.run("/usr/bin/fish", words, until: limit)
             #expect(exit == .status(0), "\(error)")
             // Each with its description behind a tab.
@@ -73,7 +73,7 @@ import Testing
             zpty -r shell said '*OVER*'
             print -r -- $said
             """#
-        let limit = BootClock.now() + 60_000_000_000
+        let limit = BootClock.now() + .seconds(60)
         let told = try ChildProcess.run("/usr/bin/zsh", ["-fc", script, "-", directory.path], until: limit)
         #expect(told.1.contains("<member remove>"), "\(told)")
     }

@@ -12,7 +12,7 @@ import Testing
         let room = try TemporaryDirectory("corpus")
         let unpacking = try ChildProcess.run(
             "/bin/tar", ["-xf", Self.folder + "/corpus.tar.gz", "-C", room.path, "--no-same-owner"],
-            until: BootClock.now() + 3_600_000_000_000)
+            until: .after(.seconds(3600)))
         try #require(unpacking.exit.isSuccess, "\(unpacking.error)")
         let read = try #require(readers[name])
         for directory in [room.file("corpus/\(name)"), "\(Self.folder)/Seeds/\(name)"] {

@@ -30,7 +30,7 @@ struct DashboardTests {
         let result = try ChildProcess.run(
             "/usr/bin/promtool",
             ["test", "rules", "\(SourceTree.root)/Tests/HTTPTests/Alerts/\(file)"],
-            until: BootClock.now() + 600_000_000_000)
+            until: .after(.seconds(600)))
         #expect(result.exit == .status(0), "\(result.output)\(result.error)")
     }
 }

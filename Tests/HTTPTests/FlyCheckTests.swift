@@ -60,12 +60,12 @@ struct FlyCheckTests {
     @Test("An old sample says nothing about now")
     func staleSample() throws {
         var report = HTTPReport.healthy(.replica)
-        report.checks.sample?.takenAt = Instant(nanoseconds: BootClock.now() - 61_000_000_000)
+        report.checks.sample?.takenAt = BootClock.now() - .seconds(61)
         for path in ["/flycheck/pg", "/flycheck/vm"] {
             let request = HTTPRequest(path: path, now: BootClock.now())
             #expect(Endpoints.find(path)?.answer(report, request).status == 500)
         }
-        #expect(report.checks.failing(at: Instant(nanoseconds: BootClock.now())) == ["pg", "vm"])
+        #expect(report.checks.failing(at: BootClock.now()) == ["pg", "vm"])
     }
 
     @Test("Free space, load and pressure: the words and the limits")
@@ -108,6 +108,6 @@ struct FlyCheckTests {
             (1_250_000_000, "1.25s"),
         ])
     func durations(nanoseconds: Int64, text: String) {
-        #expect(Figures.duration(nanoseconds: nanoseconds) == text)
+        #expect(Figures.duration(.nanoseconds(nanoseconds)) == text)
     }
 }

@@ -36,12 +36,12 @@ enum NodeState: String, CaseIterable {
         default: break
         }
         var report = HTTPReport.healthy(isPrimary ? .primary : .replica)
-        let past = BootClock.now() - 1_000_000_000
+        let past = BootClock.now() - .seconds(1)
         switch self {
         case .primaryWithoutLease:
             report.writableUntil = past
             report.statusWritableUntil = past
-            report.checks.writableUntil = Instant(nanoseconds: past)
+            report.checks.writableUntil = past
         case .stuckPrimary: report.validUntil = past
         case .promoted: report.isTakingOver = true
         case .syncStandby: report.copy = .required
@@ -67,7 +67,7 @@ extension HTTPReport {
     static func healthy(_ role: MemberRole) -> HTTPReport {
         var report = HTTPReport(status: StatusReport(cluster: "main", node: "pg1"))
         let now = BootClock.now()
-        let soon = now + 60_000_000_000
+        let soon = now + .seconds(60)
         report.status.primary = role == .primary ? "pg1" : "pg2"
         report.status.members = [line(role)]
         report.validUntil = soon
@@ -86,7 +86,7 @@ extension HTTPReport {
         report.proxy?.ended = [("held_cursor", 1)]
         report.checks.role = role
         report.checks.sample = CheckSample(
-            takenAt: Instant(nanoseconds: now),
+            takenAt: now,
             machine: [CheckLine("checkLoad", "load averages: 0.00 0.00 0.00", took: 350_760)],
             postgres: [CheckLine("connections", "9 used, 3 reserved, 300 max", took: 3_700_000)],
             capacity: CheckLine("disk-capacity", "12.3% - this check fails at 90.0%", took: 48_940))
@@ -94,7 +94,7 @@ extension HTTPReport {
         case .primary:
             report.writableUntil = soon
             report.leaseUntil = soon
-            report.checks.writableUntil = Instant(nanoseconds: soon)
+            report.checks.writableUntil = soon
             report.checks.isOpen = true
             report.status.writable = true
             report.statusWritableUntil = soon

@@ -69,7 +69,7 @@ struct PageTests {
             [
                 "--headless=new", "--no-sandbox", "--disable-gpu", "--user-data-dir=\(profile.path)",
                 "--virtual-time-budget=1000", "--dump-dom", "http://127.0.0.1:\(served.port)/ui",
-            ], until: BootClock.now() + 60_000_000_000, captureLimit: 1 << 20)
+            ], until: .after(.seconds(60)), captureLimit: 1 << 20)
         #expect(
             browser.output.contains(#/id="threads"[^>]*><path [^>]*d="M/#),
             "\(browser.output)\(browser.error)")

@@ -30,7 +30,7 @@ final class ServedReport: Sendable {
         let result = try ChildProcess.run(
             "/usr/bin/curl",
             ["-s", "-m", "10", "-w", "\n%{http_code}"] + arguments + ["http://127.0.0.1:\(port)\(path)"],
-            until: BootClock.now() + 20_000_000_000, captureLimit: 4 << 20)
+            until: .after(.seconds(20)), captureLimit: 4 << 20)
         let lines = result.output.split(separator: "\n", omittingEmptySubsequences: false)
         return (Int(lines.last ?? "") ?? 0, lines.dropLast().joined(separator: "\n"))
     }

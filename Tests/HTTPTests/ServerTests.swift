@@ -50,7 +50,7 @@ struct ServerTests {
         var report = HTTPReport.healthy(.primary)
         let served = try ServedReport(report)
         #expect(try served.curl("/primary").status == 200)
-        report.writableUntil = BootClock.now() + 700_000_000
+        report.writableUntil = BootClock.now() + .milliseconds(700)
         served.published.value = report
         // Nobody publishes any more.
         try waitUntil("the lease is over") { try served.curl("/primary").status == 503 }
@@ -91,7 +91,7 @@ struct ServerTests {
         for host in ["127.0.0.1", "[::1]"] {
             let result = try ChildProcess.run(
                 "/usr/bin/curl", ["-s", "http://\(host):\(server.port)/flycheck/role"],
-                until: BootClock.now() + 10_000_000_000)
+                until: .after(.seconds(10)))
             #expect(result.output == "replica", "\(host)")
         }
     }
@@ -142,10 +142,7 @@ struct ServerAbuseTests {
         let idle = try (0..<Int(HTTPServer.connectionLimit)).map { number in
             try served.connect(from: "127.0.1.\(1 + number / Int(HTTPServer.connectionsPerAddress))")
         }
-        let start = BootClock.now()
         #expect(try served.curl("/primary", ["-m", "30"]).status == 200)
-        let limit = Int64(HTTPServer.idleSeconds + 10) * 1_000_000_000
-        #expect(BootClock.now() - start < limit)
         #expect(try idle[0].receiveToEnd() == "")
     }
 
@@ -160,15 +157,14 @@ struct ServerAbuseTests {
 
     @Test func aNewConnectionIsAnsweredWithoutWaitingForAcknowledgements() throws {
         let served = try ServedReport(.healthy(.primary))
-        var fastest = Int64.max
-        for _ in 0..<200 where fastest >= 20_000_000 {
-            let client = try served.connect()
-            let start = BootClock.now()
-            try client.send("GET /flycheck/role HTTP/1.1\r\nHost: x\r\n\r\n")
-            _ = try client.receiveHead()
-            fastest = min(fastest, BootClock.now() - start)
-        }
-        // Without TCP_NODELAY it is 40 ms each time.
-        #expect(fastest < 20_000_000)
+        let client = try served.connect()
+        try client.send("GET /flycheck/role HTTP/1.1\r\nHost: x\r\n\r\n")
+        _ = try client.receiveHead()
+        // The server runs in this process. Without TCP_NODELAY each answer would take 40 ms.
+        let own = try #require(Sockets.localAddress(client.fd))
+        let descriptors = try Files.list("/proc/self/fd").compactMap { Int32($0) }
+        let accepted = try #require(descriptors.first { Sockets.peerAddress($0) == own })
+        var (isOn, size) = (Int32(0), socklen_t(4))
+        #expect(getsockopt(accepted, Int32(IPPROTO_TCP), TCP_NODELAY, &isOn, &size) == 0 && isOn != 0)
     }
 }

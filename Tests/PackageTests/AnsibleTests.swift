@@ -68,7 +68,7 @@ struct AnsibleTests {
         let load = try startLoad(on: cluster)
         let patched = try play(command, on: cluster)
         try SourceTree.write("", to: cluster.claim.directory + "/enough")
-        #expect(load.wait(until: BootClock.now() + 120_000_000_000) != nil)
+        #expect(load.wait(until: .after(.seconds(120))) != nil)
         try patched.expectSuccess()
         #expect(patched.rebooted.count == 4 && patched.rebooted.last == primary.name)
         #expect(try ask(timeline) == before + 1, "there was one switchover")
@@ -122,9 +122,9 @@ struct AnsibleTests {
             executable: "/bin/sh", arguments: ["-c", String(script)], environment: Tool.variables(variables),
             workingDirectory: room, deathSignal: SIGKILL)
         var play = Play()
-        let deadline = BootClock.now() + Duration.seconds(900).nanoseconds
-        while BootClock.now() < deadline {
-            if case .status(let status)? = process.wait(until: BootClock.now() + 200_000_000) {
+        let deadline = BootClock.now() + Duration.seconds(900)
+        while !deadline.isPast {
+            if case .status(let status)? = process.wait(until: .after(.milliseconds(200))) {
                 play.status = status
                 break
             }

@@ -43,7 +43,7 @@ struct ContainerTests {
                 == true
         }
         try Tool.run(["kill", "-TERM", first])
-        let exit = process.wait(until: BootClock.now() + 120_000_000_000)
+        let exit = process.wait(until: .after(.seconds(120)))
         let log = readText(claim.directory + "/log") ?? ""
         #expect(exit == .status(0), "\(log.suffix(3000))")
     }

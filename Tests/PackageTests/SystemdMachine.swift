@@ -57,7 +57,7 @@ final class SystemdMachine {
     /// As if the plug were pulled: nobody inside gets a chance to do anything.
     func pullPlug() throws {
         try process?.signal(SIGKILL)
-        _ = process?.wait(until: BootClock.now() + 30_000_000_000)
+        _ = process?.wait(until: .after(.seconds(30)))
         process = nil
         waitUntil("nothing of \(name) is left") {
             (try? Files.readText("\(cgroup)/cgroup.events"))?.contains("populated 0") ?? true

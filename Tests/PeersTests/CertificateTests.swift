@@ -23,7 +23,7 @@ import Testing
 
     private func type(_ text: String) throws {
         let outcome = try ChildProcess.run(
-            "/bin/sh", ["-e", "-c", "cd \(room.path)\n" + text], until: BootClock.now() + 60_000_000_000)
+            "/bin/sh", ["-e", "-c", "cd \(room.path)\n" + text], until: .after(.seconds(60)))
         #expect(outcome.exit.isSuccess, "\(outcome.error)")
     }
 

@@ -47,7 +47,7 @@ import Testing
                 "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=pg2", "-keyout", key, "-out",
                 certificate,
             ],
-            until: BootClock.now() + 60_000_000_000)
+            until: .after(.seconds(60)))
         try #require(made.exit.isSuccess, "\(made.error)")
         for (options, isExpected) in [
             ([], { $0 == .noSecret }), (["-tls1_2"], { "\($0)".contains("protocol version") }),

@@ -21,7 +21,7 @@ import Testing
 
     private func openssl(_ words: String) throws {
         let outcome = try ChildProcess.run(
-            "/bin/sh", ["-ec", "cd \(room.path); openssl \(words)"], until: BootClock.now() + 60_000_000_000)
+            "/bin/sh", ["-ec", "cd \(room.path); openssl \(words)"], until: .after(.seconds(60)))
         #expect(outcome.exit.isSuccess, "\(outcome.error)")
     }
 

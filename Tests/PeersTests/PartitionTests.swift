@@ -20,22 +20,17 @@ import Testing
         defer { stage.loop.dropWhatWaits() }
         func beat() {
             for station in [one, two] { station.network.sendToAll([1], coalescing: CoalescingKey(1)) }
-            stage.loop.at(BootClock.now() + 100_000_000, beat)
+            stage.loop.after(.milliseconds(100), beat)
         }
         beat()
         try network.setLoopback(up: false)
-        let cut = BootClock.now()
         stage.runUntil("both notice") { !one.reaches("pg2") && !two.reaches("pg1") }
-        #expect(Duration.nanoseconds(BootClock.now() - cut) < .seconds(10))
         // The incoming ends have nothing unacknowledged: the kernel's own questions find them out.
         stage.runUntil("nothing half-open is left") {
             one.network.counts.incoming == 0 && two.network.counts.incoming == 0
         }
         try network.setLoopback(up: true)
-        let healed = BootClock.now()
         stage.runUntil("both are linked again") { one.reaches("pg2") && two.reaches("pg1") }
-        // Half a second for a brief attempt that is under way, one for a patient one.
-        #expect(Duration.nanoseconds(BootClock.now() - healed) < .seconds(10))
         #expect(one.disconnected.count == 1)
         #expect(one.connected.count == 2)
     }

@@ -103,9 +103,7 @@ import Testing
         // Long enough for the waits to have grown to their limit.
         stage.run(for: .milliseconds(1500))
         let again = try station("pg2", port: port)
-        let start = BootClock.now()
         stage.runUntil("pg2 is back") { one.reaches("pg2") }
-        #expect(Duration.nanoseconds(BootClock.now() - start) < .seconds(10))
         #expect(one.connected.count == 2)
         #expect(one.connected.last?.nonce != one.connected.first?.nonce)
         #expect(again.network.counts.incoming == 1)

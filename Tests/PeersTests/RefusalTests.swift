@@ -285,15 +285,15 @@ import Testing
 
     @Test func `refusals of one kind and address are logged once in a while`() {
         var log = RefusalLog(interval: .seconds(60))
-        #expect(log.admits(.otherSecret, from: "10.0.0.1", at: 0) == 0)
+        #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero) == 0)
         for second in 1..<60 {
-            #expect(log.admits(.otherSecret, from: "10.0.0.1", at: Int64(second) * 1_000_000_000) == nil)
+            #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero + .seconds(second)) == nil)
         }
         #expect(log.admits(.noSecret, from: "10.0.0.1", at: 1) == 59)
         #expect(log.admits(.otherSecret, from: "10.0.0.2", at: 1) == 0)
-        #expect(log.admits(.otherSecret, from: "10.0.0.1", at: 60_000_000_000) == 0)
+        #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero + .seconds(60)) == 0)
         let crowd = (0..<1000).count {
-            log.admits(.otherSecret, from: "host \($0)", at: 200_000_000_000) != nil
+            log.admits(.otherSecret, from: "host \($0)", at: .zero + .seconds(200)) != nil
         }
         #expect(crowd == RefusalLog.maxPerInterval)
     }

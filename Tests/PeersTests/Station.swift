@@ -17,12 +17,12 @@ final class Stage {
         sourceLocation: SourceLocation = #_sourceLocation,
         _ condition: @escaping () -> Bool
     ) -> Bool {
-        let end = BootClock.now() + deadline.nanoseconds
+        let end = BootClock.now() + deadline
         var holds = false
         func look() {
             holds = condition()
-            if holds || BootClock.now() >= end { return loop.stop() }
-            loop.at(BootClock.now() + 1_000_000, look)
+            if holds || end.isPast { return loop.stop() }
+            loop.after(.milliseconds(1), look)
         }
         look()
         loop.run()
@@ -34,7 +34,7 @@ final class Stage {
 
     /// Runs the loop for a while, for tests that expect something not to happen.
     func run(for time: Duration) {
-        let end = BootClock.now() + time.nanoseconds
+        let end = BootClock.now() + time
         runUntil("time passes", within: time + .seconds(5)) { BootClock.now() >= end }
     }
 }

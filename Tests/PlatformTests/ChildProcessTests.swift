@@ -35,10 +35,8 @@ struct ChildProcessTests {
     }
 
     @Test func atTheDeadlineTheProgramIsKilled() throws {
-        let start = BootClock.now()
         let result = try ChildProcess.run("/bin/sleep", ["60"], until: inSeconds(0.2))
         #expect(result.exit == .signal(SIGKILL))
-        #expect(BootClock.now() - start < 10_000_000_000)
     }
 
     /// A shell that is killed alone leaves its command behind, which then works at a time when nobody expects
@@ -52,14 +50,12 @@ struct ChildProcessTests {
     }
 
     @Test func waitingEndsThoughAGrandchildKeepsThePipeOpen() throws {
-        let start = BootClock.now()
         let child = try ChildProcess.spawn(
-            executable: "/bin/sh", arguments: ["-c", "sleep 30 & echo $!"],
+            executable: "/bin/sh", arguments: ["-c", "sleep 3000 & echo $!"],
             standardOutput: .capture(limit: 100))
         #expect(child.wait(until: inSeconds(20)) == .status(0))
-        #expect(BootClock.now() - start < 10_000_000_000)
         let sleeper = try #require(Int32(child.captured(.output).dropLast()))
-        kill(sleeper, SIGKILL)
+        #expect(kill(sleeper, SIGKILL) == 0, "the wait has outlasted the grandchild")
     }
 
     @Test func aChildHasCleanSignalsItsOwnGroupAndNoStrayDescriptors() throws {

@@ -1,4 +1,4 @@
 import Platform
 
 /// A time on `BootClock`, so many seconds from now.
-func inSeconds(_ seconds: Double) -> Int64 { BootClock.now() + Int64(seconds * 1e9) }
+func inSeconds(_ seconds: Double) -> Deadline { .after(.seconds(seconds)) }

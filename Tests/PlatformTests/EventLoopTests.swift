@@ -15,12 +15,12 @@ struct EventLoopTests {
         let notes = Notes()
         let start = BootClock.now()
         for milliseconds in [30, 10, 20, 10] {
-            loop.at(start + Int64(milliseconds) * 1_000_000) { notes.lines.append("\(milliseconds)") }
+            loop.at(start + .milliseconds(milliseconds)) { notes.lines.append("\(milliseconds)") }
         }
-        loop.at(start + 40_000_000) { loop.stop() }
+        loop.at(start + .milliseconds(40)) { loop.stop() }
         loop.run()
         #expect(notes.lines == ["10", "10", "20", "30"])
-        #expect(BootClock.now() >= start + 40_000_000)
+        #expect(BootClock.now() >= start + .milliseconds(40))
     }
 
     @Test func aTimerInThePastFiresAtOnce() throws {
@@ -58,7 +58,10 @@ struct EventLoopTests {
         let notes = Notes()
         var timers: [TimerID] = []
         for number in 0..<2000 {
-            timers.append(loop.at(Int64((number * 7919) % 2000) + 1) { notes.lines.append("\(number)") })
+            timers.append(
+                loop.at(Instant(nanoseconds: Int64((number * 7919) % 2000) + 1)) {
+                    notes.lines.append("\(number)")
+                })
         }
         for (number, timer) in timers.enumerated() where number % 100 != 0 { loop.cancel(timer) }
         loop.at(2001) { loop.stop() }
@@ -185,7 +188,7 @@ struct EventLoopTests {
             gate.withLock { $0 = true }
         }
         let quick: @Sendable () -> Int = { 2 }
-        try worker.submit(quick, until: BootClock.now() + 600_000_000_000) { answer in
+        try worker.submit(quick, until: .after(.seconds(600))) { answer in
             answers.append(answer)
             loop.stop()
         }

@@ -29,7 +29,7 @@ struct GuardBenchmark {
                 let deadline = inSeconds(0.2)
                 try client.expectDone(.arm(epoch: epoch, deadline: deadline))
                 _ = try client.expectEvent(.fenced(reason: "deadline"))
-                lateness.append(Double(BootClock.now() - deadline))
+                lateness.append(Double(deadline.elapsed.nanoseconds))
             }
             report("deadline to its event at the client, \(scheduling), \(loops) busy loops", lateness)
         }
@@ -52,11 +52,11 @@ struct GuardBenchmark {
             _ = try node.query("DROP TABLE IF EXISTS writes")
             let busy = try node.startBusySessions(50)
             let deadline = inSeconds(0.3)
-            killed = deadline
+            killed = deadline.nanoseconds
             try client.expectDone(.arm(epoch: 2 * round + 2, deadline: deadline))
             _ = try client.expectEvent(.fenced(reason: "deadline"))
             let killedAt = try #require(try client.expectEvent(.killed).killedAt)
-            proofs.append(Double(killedAt - deadline))
+            proofs.append(Double((killedAt - deadline).nanoseconds))
             _ = busy.wait(until: inSeconds(20))
         }
         let scheduling = realTime ? "real-time" : "normal scheduling"
@@ -64,10 +64,10 @@ struct GuardBenchmark {
         report("deadline to last row written, 50 busy sessions, \(scheduling)", commits)
     }
 
-    /// When the newest row was written, on `BootClock`.
+    /// When the newest row was written.
     private func lastRow(_ node: GuardedPostgres) throws -> Double {
         let wall = WallClock.now()
-        let offset = BootClock.now() - (wall.seconds * GuardedPostgres.seconds + wall.nanoseconds)
+        let offset = BootClock.now().nanoseconds - (wall.seconds * 1_000_000_000 + wall.nanoseconds)
         let last = try node.query("SELECT (extract(epoch FROM max(at)) * 1000000)::bigint FROM writes")
         return Double(try #require(Int64(last)) * 1000 + offset)
     }

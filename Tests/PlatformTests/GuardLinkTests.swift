@@ -28,7 +28,7 @@ private final class Transcript {
     }
 
     private func send(_ request: GuardRequest, over link: GuardLink, seconds: Double = 20) {
-        link.send(request, timeoutNanoseconds: Int64(seconds * 1e9)) { [transcript] result in
+        link.send(request, timeout: Duration(seconds * 1e9)) { [transcript] result in
             switch result {
             case .success(.done(let state)): transcript.lines.append("done \(state.mode)")
             case .success(.pending): transcript.lines.append("pending")
@@ -85,13 +85,13 @@ private final class Transcript {
         let node = try GuardedPostgres(standby: false)
         let link = try link(to: node, until: "closed the guard does not answer")
         // The loop will find its timer ready before the socket.
-        loop.at(0) {}
+        loop.at(.zero) {}
         let other = try GuardSession(
             socketPath: node.program.socketPath, session: nil,
-            timeoutNanoseconds: 60 * GuardedPostgres.seconds)
-        link.send(.hello(session: 5), timeoutNanoseconds: 0) { [loop] _ in loop.stop() }
+            timeout: .seconds(60))
+        link.send(.hello(session: 5), timeout: 0) { [loop] _ in loop.stop() }
         // The guard serves all in each of its rounds: after two it has answered the link.
-        for _ in 0..<2 { _ = try other.request(.state, timeoutNanoseconds: 60 * GuardedPostgres.seconds) }
+        for _ in 0..<2 { _ = try other.request(.state, timeout: .seconds(60)) }
         runLoop()
         #expect(link.guardProcess != nil, "\(transcript.lines)")
     }

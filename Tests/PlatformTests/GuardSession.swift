@@ -7,15 +7,15 @@ final class GuardSession {
     private let client: GuardClient
     private var events: [GuardEvent] = []
 
-    init(socketPath: String, session: Int64?, timeoutNanoseconds: Int64 = 2_000_000_000) throws {
+    init(socketPath: String, session: Int64?, timeout: Duration = .seconds(2)) throws {
         client = try GuardClient(
-            socketPath: socketPath, session: session, timeoutNanoseconds: timeoutNanoseconds)
+            socketPath: socketPath, session: session, timeout: timeout)
     }
 
     func request(
-        _ request: GuardRequest, timeoutNanoseconds: Int64 = 2_000_000_000
+        _ request: GuardRequest, timeout: Duration = .seconds(2)
     ) throws(GuardFailure) -> GuardAnswer {
-        try client.request(request, timeoutNanoseconds: timeoutNanoseconds) { events.append($0) }
+        try client.request(request, timeout: timeout) { events.append($0) }
     }
 
     /// Asks for what must be consented to.
@@ -23,7 +23,7 @@ final class GuardSession {
     func expectDone(
         _ request: GuardRequest, sourceLocation: SourceLocation = #_sourceLocation
     ) throws -> GuardState {
-        let answer = try self.request(request, timeoutNanoseconds: 20 * GuardedPostgres.seconds)
+        let answer = try self.request(request, timeout: .seconds(20))
         if case .done = answer { return answer.state }
         Issue.record("\(request): \(answer)", sourceLocation: sourceLocation)
         return answer.state
@@ -33,7 +33,7 @@ final class GuardSession {
     func expectRefused(
         _ request: GuardRequest, _ reason: String, sourceLocation: SourceLocation = #_sourceLocation
     ) throws {
-        let answer = try self.request(request, timeoutNanoseconds: 20 * GuardedPostgres.seconds)
+        let answer = try self.request(request, timeout: .seconds(20))
         if case .refused(_, reason, _) = answer { return }
         Issue.record("\(request): \(answer), not refused as \(reason)", sourceLocation: sourceLocation)
     }
@@ -41,7 +41,7 @@ final class GuardSession {
     func expectEvent(
         _ kind: GuardEvent.Kind, sourceLocation: SourceLocation = #_sourceLocation
     ) throws -> GuardState {
-        let deadline = BootClock.now() + 30 * GuardedPostgres.seconds
+        let deadline = BootClock.now() + .seconds(30)
         if events.isEmpty, case .event(let event) = try client.receive(until: deadline) { events = [event] }
         let found = try #require(events.first, "no event, waited for \(kind)", sourceLocation: sourceLocation)
         events.removeFirst()

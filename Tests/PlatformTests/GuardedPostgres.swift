@@ -9,7 +9,6 @@ import Testing
 /// Everything is gone with the last reference: the guard, Postgres and the files.
 final class GuardedPostgres {
     static let binaries = ChosenPostgres.bin
-    static let seconds: Int64 = 1_000_000_000
 
     let directory: TemporaryDirectory
     let program: GuardProgram
@@ -56,7 +55,7 @@ final class GuardedPostgres {
 
     func client(session: Int64? = 1) throws -> GuardSession {
         try GuardSession(
-            socketPath: program.socketPath, session: session, timeoutNanoseconds: 20 * Self.seconds)
+            socketPath: program.socketPath, session: session, timeout: 20 * Self.seconds)
     }
 
     /// A process that is ended while it creates a segment in /dev/shm leaves one that no list names.
@@ -76,7 +75,7 @@ final class GuardedPostgres {
     ///
     /// - Parameter deadline: arms epoch 1 until then first, and starts a primary; nil starts a standby.
     @discardableResult
-    func run(_ client: GuardSession, primaryUntil deadline: Int64?) throws -> GuardState {
+    func run(_ client: GuardSession, primaryUntil deadline: Deadline?) throws -> GuardState {
         if let deadline { try client.expectDone(.arm(epoch: 1, deadline: deadline)) }
         let state = try client.expectDone(start(standby: deadline == nil))
         try waitForConnections()

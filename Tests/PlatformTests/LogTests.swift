@@ -37,7 +37,7 @@ struct LogTests {
     @Test func aComplaintSaysHowManyWereHeldBack() {
         var complaint = ThrottledWarning()
         let said = ([0, 1, 9, 10, 20] as [Int64]).map { second in
-            complaint.admit(at: second * 1_000_000_000)?.map { "\($0)=\($1)" }
+            complaint.admit(at: .zero + .seconds(second))?.map { "\($0)=\($1)" }
         }
         #expect(said == [[], nil, nil, ["held_back=2"], []])
     }

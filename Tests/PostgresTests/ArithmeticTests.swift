@@ -61,10 +61,10 @@ import Testing
     @Test func aLongWaitIsLookedAtLessOften() {
         let bounds = Duration.milliseconds(10)...(.milliseconds(500))
         let now = BootClock.now()
-        #expect(Deadline.rest(since: now, within: bounds) == .milliseconds(10))
-        let afterTwo = Deadline.rest(since: now - 2_000_000_000, within: bounds)
-        #expect(afterTwo >= .milliseconds(200) && afterTwo < .milliseconds(500))
-        #expect(Deadline.rest(since: now - 60_000_000_000, within: bounds) == .milliseconds(500))
+        #expect(Deadline.rest(since: .never, within: bounds) == .milliseconds(10))
+        let afterTwo = Deadline.rest(since: now - .seconds(2), within: bounds)
+        #expect(afterTwo >= .milliseconds(200) && afterTwo <= .milliseconds(200) + now.elapsed)
+        #expect(Deadline.rest(since: now - .seconds(60), within: bounds) == .milliseconds(500))
     }
 
     @Test func theEndIsOnTheNewestTimelineThatHasBegunThere() throws {

@@ -84,7 +84,7 @@ extension Instance {
         let layout = try #require(try PageScan.Layout(open(), until: context.deadline))
         var search = DamageSearch()
         try search.advance(
-            under: try #require(Postmaster.find(postgres)), layout, checksClone: true, until: .max)
+            under: try #require(Postmaster.find(postgres)), layout, checksClone: true, until: .never)
         return DamageRecord.of(postgres).pages
     }
 }

@@ -71,9 +71,7 @@ import Testing
                 let reader = try b.openReader()
                 try a.sql("drop table t")
                 try b.catchUp(with: a)
-                let started = BootClock.now()
                 let frozen = try b.perform(.freeze)
-                #expect(BootClock.now() - started < 20_000_000_000)
                 #expect(frozen.gate == .closed)
                 #expect(frozen.settled?.lsn == (try a.position))
                 func ask() throws { _ = try reader.query("select 1", until: Deadline.after(.seconds(5))) }

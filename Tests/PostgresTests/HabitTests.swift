@@ -97,7 +97,7 @@ import Testing
                 let shop = try a.open(["dbname": "shop"])
                 _ = try shop.query("drop database postgres with (force)", until: Deadline.after(.seconds(10)))
                 let late = Deadline.after(.seconds(8))
-                while !Deadline.isPast(late) {
+                while !late.isPast {
                     if let report = statusQuery.look() { #expect(report.state == .primary) }
                     Deadline.pause(.milliseconds(200))
                 }

@@ -87,7 +87,7 @@ private func askOnceWhomACancelMeans(_ a: Instance) throws {
         } else {
             finder.find(0) { _ in isAnswered = true }
         }
-        if left == "0" || Deadline.isPast(end) { return loop.stop() }
+        if left == "0" || end.isPast { return loop.stop() }
         loop.at(Deadline.after(.milliseconds(100)), look)
     }
     look()

@@ -51,7 +51,7 @@ import Testing
                 #expect(kill(postmaster.entry.pid, SIGSTOP) == 0)
                 let stopped = BootClock.now()
                 let twice = Deadline.after(ConnectionProbe.interval * 2)
-                _ = try waitFor("two probes should have passed") { Deadline.isPast(twice) ? true : nil }
+                _ = try waitFor("two probes should have passed") { twice.isPast ? true : nil }
                 #expect(probe.thread.now.isExpected)
                 #expect(try #require(probe.thread.now.finding.passedAt) < stopped)
                 #expect(kill(postmaster.entry.pid, SIGCONT) == 0)
@@ -90,8 +90,8 @@ import Testing
         _ = try waitFor("the watcher sees a silence", every: .milliseconds(100)) {
             let (finding, isExpected) = probe.thread.now
             silence.look(
-                passed: finding.passedAt.map(Instant.init(nanoseconds:)), isExpected: isExpected,
-                at: Instant(nanoseconds: BootClock.now()))
+                passed: finding.passedAt, isExpected: isExpected,
+                at: BootClock.now())
             return silence.length > .seconds(3) ? true : nil
         }
         // Nobody wants it any more, and still it hangs.

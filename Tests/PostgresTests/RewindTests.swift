@@ -283,7 +283,7 @@ struct Split {
                 "--path", kept, "--timeline", "1", "--start", "\(divergence.fork.lsn)", "--end",
                 "\(divergence.end.lsn)",
             ],
-            limit: 30)
+            timeout: .seconds(30))
         #expect(dump.contains("COMMIT"))
     }
 }

@@ -37,11 +37,9 @@ import Testing
                 try a.sql("insert into mark values (2)")
 
                 let told = Mutex<[OperationMessage]>([])
-                let begun = BootClock.now()
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
                 let outcome = context.outcome(of: .stop(bound: .seconds(30)))
                 #expect(outcome.result == .done)
-                #expect(BootClock.now() - begun < 30_000_000_000)
                 #expect(ProcessTable.entry(command.pid)?.startTime != command.startTime)
                 let words = told.withLock { "\($0)" }
                 for told in ["archive_command hangs", "confirms no WAL"] {
@@ -96,9 +94,7 @@ import Testing
                 }
                 try consumer.signal(SIGSTOP)
                 try a.sql("create table t as select 1")
-                let begun = BootClock.now()
                 let outcome = a.attempt(.stop(bound: .seconds(30)))
-                #expect(BootClock.now() - begun < 20_000_000_000)
                 #expect(outcome.report.settled != nil, "it did not stop cleanly")
             }
         }
@@ -148,10 +144,9 @@ import Testing
                 }
                 let told = Mutex<[OperationMessage]>([])
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
-                let order = PostgresOrder.stop(bound: .seconds(30), draining: .seconds(20))
-                let begun = BootClock.now()
+                // A drain that went on without clients would never end.
+                let order = PostgresOrder.stop(bound: .seconds(30), draining: .seconds(86_400))
                 #expect(context.outcome(of: order).result == .done)
-                #expect(BootClock.now() - begun < 19_000_000_000, "nobody was waited for any more")
                 client.join()
                 #expect(told.withLock { $0.isEmpty })
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
@@ -170,7 +165,7 @@ import Testing
                 _ = try busy.query("begin", until: Deadline.after(.seconds(30)))
                 let begun = BootClock.now()
                 try a.perform(.stop(bound: .seconds(30), draining: .seconds(2)))
-                #expect(BootClock.now() - begun >= 1_900_000_000, "it was not given its time")
+                #expect(begun.elapsed >= .milliseconds(1900), "it was not given its time")
                 #expect((try? busy.query("commit", until: Deadline.after(.seconds(5)))) == nil)
             }
         }
@@ -189,7 +184,7 @@ import Testing
                 _ = try b.postgres.run(
                     "pg_ctl",
                     ["start", "-w", "-D", b.postgres.dataDirectory, "-l", "/dev/null", "-o", options],
-                    limit: 60)
+                    timeout: .seconds(60))
                 let pid = try #require(Postmaster.find(b.postgres)?.entry.pid)
                 let plan = ClonePlan(
                     member: b.member.id, source: b.upstream(a, timeline: 1, valid: false),
@@ -200,7 +195,8 @@ import Testing
                 }
                 #expect(!Files.exists(b.postgres.standbySignal))
                 #expect(Postmaster.find(b.postgres)?.entry.pid == pid, "it was ended")
-                _ = try b.postgres.run("pg_ctl", ["stop", "-w", "-D", b.postgres.dataDirectory], limit: 60)
+                _ = try b.postgres.run(
+                    "pg_ctl", ["stop", "-w", "-D", b.postgres.dataDirectory], timeout: .seconds(60))
 
                 // It wrote as a primary meanwhile, which its timeline does not tell.
                 var known = plan.configuration

@@ -148,7 +148,7 @@ import Testing
                 let order = BackgroundOrder(a, .configure(a.configuration(asPrimary: true)))
                 let end = Deadline.after(.seconds(3))
                 var flushed: UInt64 = 0
-                while !Deadline.isPast(end) {
+                while !end.isPast {
                     flushed += 1
                     standby.report(flushed: LSN(flushed))
                     Deadline.pause(.milliseconds(20))

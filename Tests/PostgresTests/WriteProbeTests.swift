@@ -14,7 +14,7 @@ import Testing
                 try a.found()
                 // It stands for clients in every database.
                 try a.sql("alter database postgres set synchronous_commit = off")
-                let heard = Mutex<[Int64?]>([])
+                let heard = Mutex<[Instant?]>([])
                 let probe = try WriteProbe(instance: a.postgres) { began, _ in
                     heard.withLock { $0.append(began) }
                 }
@@ -32,7 +32,7 @@ import Testing
                 _ = try waitFor("the probe hangs") { try a.sql(hanging) == "1" ? true : nil }
                 let passed = heard.withLock(\.count)
                 let overdue = Deadline.after(.seconds(4))
-                _ = try waitFor("its budget is over") { Deadline.isPast(overdue) ? true : nil }
+                _ = try waitFor("its budget is over") { overdue.isPast ? true : nil }
                 #expect(try a.sql(hanging) == "1")
                 #expect(heard.withLock(\.count) == passed)
                 _ = try a.sql("alter system reset synchronous_standby_names")

@@ -182,7 +182,7 @@ struct CancelledCommitTests {
     @Test func aCancelledCommitWithoutCopiesIsNeverReportedAsDone() throws {
         let psql = try cancelledCommit()
         try waitUntil("Postgres gave up waiting") { try postgres.psql("select count(*) from t") == "1\n" }
-        #expect(psql.wait(until: BootClock.now() + 20_000_000_000) == .status(2))
+        #expect(psql.wait(until: .after(.seconds(20))) == .status(2))
         #expect(psql.captured(.error).contains("server closed the connection unexpectedly"))
     }
 
@@ -190,7 +190,7 @@ struct CancelledCommitTests {
         let psql = try cancelledCommit()
         let exit = try waitFor("psql ends", every: .zero) { () -> ChildProcess.Exit? in
             try proxy.answerIfAsked(clientOf: 0, postgres.address)
-            return psql.wait(until: BootClock.now() + 20_000_000)
+            return psql.wait(until: .after(.milliseconds(20)))
         }
         // After Ctrl-C psql shows no answer, but its connection is sound: else it would end with 2. That of
         // 14 takes no notice of the Ctrl-C for its exit code.

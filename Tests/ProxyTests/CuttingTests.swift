@@ -111,8 +111,8 @@ struct CuttingTests {
         let backend = try Backend()
         try proxy.route(backend, forSeconds: 3, cutAfter: 3)
         let session = try session(proxy, backend)
-        let end = BootClock.now() + 7_000_000_000
-        while BootClock.now() < end {
+        let end = BootClock.now() + .seconds(7)
+        while !end.isPast {
             try proxy.route(backend, forSeconds: 3, cutAfter: 3)
             #expect(try talks(session))
             #expect(session.client.isQuiet(milliseconds: 50))

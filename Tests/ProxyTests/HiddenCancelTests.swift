@@ -63,7 +63,7 @@ struct HiddenCancelTests {
                 if isHarmless { try proxy.answerIfAsked(clientOf: 0, postgres.address) }
                 return try proxy.state().sessions == 0
             }
-            #expect(cancel.wait(until: BootClock.now() + 60_000_000_000) != nil)
+            #expect(cancel.wait(until: .after(.seconds(60))) != nil)
             let after = try postgres.shell("grep -c 'cancel request' \(log) || true")
             #expect((after != before) == isHarmless)
         }

@@ -219,7 +219,7 @@ struct HoldingTests {
         try waitUntil("it is held") { try proxy.state().held == 1 }
         var route = ProxyRoute(
             target: ProxyTarget(epoch: 1, address: backend.address),
-            validUntil: BootClock.now() + 60_000_000_000, cutAfter: 0)
+            validUntil: BootClock.now() + .seconds(60), cutAfter: .zero)
         route.replicationRole = "the copies"
         try proxy.directive(Message.directive(.route(route)).text)
         #expect(Packet.error(try client.receiveToEnd())["C"] == "0A000")

@@ -27,10 +27,10 @@ enum Hops {
         _ backend: Backend, proxy: SocketAddress?, member: String = "pg2", epoch: UInt64 = 1,
         isOpen: Bool = true, peers: [SocketAddress]? = nil
     ) -> ProxyDirective {
-        let minutes: Int64 = 120_000_000_000
+        let minutes = Duration.seconds(120)
         var route = ProxyRoute(
             target: ProxyTarget(epoch: epoch, address: backend.address),
-            validUntil: BootClock.now() + (isOpen ? minutes : 0), cutAfter: minutes)
+            validUntil: BootClock.now() + (isOpen ? minutes : .zero), cutAfter: minutes)
         (route.keepsAddresses, route.member, route.proxy, route.peerProxies) = (true, member, proxy, peers)
         route.replicationRole = "repluser"
         return .route(route)

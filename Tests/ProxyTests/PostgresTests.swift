@@ -50,7 +50,7 @@ struct RealPostgresTests {
         // On a busy machine an answer comes late, and the proxy asks again.
         let exit = try waitFor("the query was cancelled", every: .zero) { () -> ChildProcess.Exit? in
             try proxy.answerIfAsked(clientOf: process, client)
-            return psql.wait(until: BootClock.now() + 20_000_000)
+            return psql.wait(until: .after(.milliseconds(20)))
         }
         #expect(exit == .status(1))
         #expect(psql.captured(.error).contains("canceling statement due to user request"))
@@ -61,7 +61,7 @@ struct RealPostgresTests {
         let proxy = try RunningProxy(holdSeconds: 0.2)
         try proxy.directive("hold reason=an election is running")
         let psql = try postgres.start("psql", postgres.psqlArguments("select 1", proxy.port))
-        #expect(psql.wait(until: BootClock.now() + 60_000_000_000) == .status(2))
+        #expect(psql.wait(until: .after(.seconds(60))) == .status(2))
         #expect(psql.captured(.error).contains("no writable primary at the moment: an election is running"))
     }
 }
@@ -112,7 +112,7 @@ final class RealPostgres {
     @discardableResult
     func run(_ program: String, _ arguments: [String]) throws -> String {
         let process = try start(program, arguments)
-        guard let exit = process.wait(until: BootClock.now() + 300_000_000_000), exit.isSuccess else {
+        guard let exit = process.wait(until: .after(.seconds(300))), exit.isSuccess else {
             throw Wire.Failure(description: "\(program): \(process.captured(.error))")
         }
         return process.captured(.output)

@@ -20,7 +20,7 @@ struct ProgramTests {
 
     @Test func wrongArgumentsAreExit64AndAMissingDirectoryIs78() throws {
         let wrong = try ChildProcess.run(
-            ProxyProcess.program, ["--port"], until: BootClock.now() + 60_000_000_000)
+            ProxyProcess.program, ["--port"], until: .after(.seconds(60)))
         #expect(wrong.exit == .status(64))
         #expect(wrong.error.contains("--port: a value is missing"))
         let missing = try ProxyProcess.runToEnd("/nonexistent", host: "127.77.0.3", port: 6000)
@@ -50,7 +50,7 @@ struct ProgramTests {
         try proxy.process.signal(SIGTERM)
         #expect(try client.receiveToEnd() == [])
         #expect(try server.receiveToEnd() == [])
-        #expect(proxy.process.wait(until: BootClock.now() + 60_000_000_000) == .status(0))
+        #expect(proxy.process.wait(until: .after(.seconds(60))) == .status(0))
         #expect(!Files.exists(ProxyServer.socketPath(proxy.directory.path)))
     }
 
@@ -115,7 +115,7 @@ struct ProgramTests {
         // On a busy machine the relay is still filling the client's buffers when the writer is held back.
         let ticks = try waitFor("a second in which no byte is relayed") { () -> Int? in
             let (bytes, before) = (try proxy.state().bytesToClient, try proxy.processorTicks())
-            let end = BootClock.now() + 1_000_000_000
+            let end = BootClock.now() + .seconds(1)
             waitUntil("a second is over") { BootClock.now() > end }
             let ticks = try proxy.processorTicks() - before
             return try proxy.state().bytesToClient == bytes ? ticks : nil
@@ -145,7 +145,7 @@ struct ProgramTests {
             try cancel.send(Packet.cancel)
             let asked = BootClock.now()
             #expect(try cancel.receiveToEnd() == [])
-            #expect(BootClock.now() - asked < Limit.cancel, "the agent did not answer")
+            #expect(asked.elapsed < Limit.cancel, "the agent did not answer")
             if round == 1 {
                 try proxy?.process.signal(SIGKILL)
                 _ = proxy?.process.wait()
@@ -207,7 +207,7 @@ private final class Agent: @unchecked Sendable {
 extension Backend {
     func directive(epoch: UInt64) -> ProxyDirective {
         let target = ProxyTarget(epoch: epoch, address: address)
-        let minute: Int64 = 60_000_000_000
+        let minute = Duration.seconds(60)
         return .route(ProxyRoute(target: target, validUntil: BootClock.now() + minute, cutAfter: minute))
     }
 }

@@ -89,7 +89,7 @@ struct StartupPacketTests {
 }
 
 struct OrderTests {
-    private func route(_ epoch: UInt64, port: UInt16 = 5433, until: Int64 = 100) throws -> ProxyDirective {
+    private func route(_ epoch: UInt64, port: UInt16 = 5433, until: Deadline = 100) throws -> ProxyDirective {
         let address = try #require(SocketAddress(host: "10.0.0.1", port: port))
         let target = ProxyTarget(epoch: epoch, address: address)
         return .route(ProxyRoute(target: target, validUntil: until, cutAfter: 50))
@@ -98,7 +98,7 @@ struct OrderTests {
     @Test(arguments: [(Int64(1), Int32(15)), (5, 15), (20, 60), (9999, 180)])
     func aSilentServerIsBorneForThreeLeases(_ lease: Int64, _ seconds: Int32) throws {
         let target = try #require(try route(1).target)
-        let route = ProxyRoute(target: target, validUntil: 0, cutAfter: lease * 1_000_000_000)
+        let route = ProxyRoute(target: target, validUntil: .zero, cutAfter: .seconds(lease))
         #expect(ProxyDirective.route(route).serverSilenceSeconds == seconds)
     }
 
@@ -215,7 +215,7 @@ struct OptionTests {
         #expect(options.runtimeDirectory == "/run/x")
         #expect(options.listenAddress == "127.0.0.1")
         #expect(options.ports == [.writes: 6000])
-        #expect(options.holdTime == 5_000_000_000)
+        #expect(options.holdTime == .seconds(5))
         #expect(options.holdLimit == 9)
         #expect(options.threads == 1)
         #expect(options.socketDirectory == "/tmp" && options.poolerPort == 6432 && options.introducesClients)

@@ -41,7 +41,7 @@ final class ProxyProcess {
         _ directory: String, host: String, port: UInt16
     ) throws -> (exit: ChildProcess.Exit, output: String, error: String) {
         try ChildProcess.run(
-            program, arguments(directory, host, port), until: BootClock.now() + 60_000_000_000)
+            program, arguments(directory, host, port), until: .after(.seconds(60)))
     }
 
     private static func arguments(_ directory: String, _ host: String, _ port: UInt16) -> [String] {

@@ -9,7 +9,7 @@ struct ReadingTests {
     private func point(_ proxy: RunningProxy, at backend: Backend, others: [Backend] = []) throws {
         let target = ProxyTarget(epoch: 0, address: backend.address)
         var route = ProxyRoute(
-            target: target, validUntil: BootClock.now() + 60_000_000_000, cutAfter: 1_000_000_000)
+            target: target, validUntil: BootClock.now() + .seconds(60), cutAfter: .seconds(1))
         route.others = others.map(\.address)
         try proxy.directive(Message.readDirective(.route(route)).text)
         try waitUntil("it is known") { try proxy.state().readPort == backend.port }

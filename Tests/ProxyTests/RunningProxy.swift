@@ -27,7 +27,7 @@ final class RunningProxy {
         options.listenAddress = host
         options.ports = [.writes: wanted, .reads: 0]
         if !hasReadPort { options.ports[.reads] = nil }
-        options.holdTime = Int64(holdSeconds * 1e9)
+        options.holdTime = .seconds(holdSeconds)
         options.holdLimit = holdLimit
         options.socketDirectory = directory.path
         options.poolerPort = pooler
@@ -127,8 +127,8 @@ final class RunningProxy {
         peers: [SocketAddress]? = nil
     ) throws {
         let target = ProxyTarget(epoch: epoch, address: address)
-        let until = BootClock.now() + Int64(forSeconds * 1e9)
-        var route = ProxyRoute(target: target, validUntil: until, cutAfter: Int64(cutAfter * 1e9))
+        let until = Deadline.after(.seconds(forSeconds))
+        var route = ProxyRoute(target: target, validUntil: until, cutAfter: Duration(cutAfter * 1e9))
         route.peerProxies = peers
         try directive(Message.directive(.route(route)).text)
     }

@@ -103,7 +103,7 @@ struct SuccessionTests {
     }
 
     private func copy(_ file: String, to path: String) throws {
-        let copied = try ChildProcess.run("/bin/cp", [file, path], until: BootClock.now() + 60_000_000_000)
+        let copied = try ChildProcess.run("/bin/cp", [file, path], until: .after(.seconds(60)))
         #expect(copied.exit == .status(0), "\(copied.error)")
     }
 

@@ -83,7 +83,7 @@ extension Surface {
             [["9", "3", "100"]], [["2026-01-01 00:00:00+00", "1\t0/5000148\tno recovery target specified"]],
             [["repluser", "pg2", "10.0.0.2", "streaming", "quorum", "1"]],
         ]
-        let answers = (rows + PostgresView.all.map { _ in [] }).map { (rows: $0, took: Int64(0)) }
+        let answers = (rows + PostgresView.all.map { _ in [] }).map { (rows: $0, took: Duration(0)) }
         report.statistics = try #require(
             PostgresStatistics(answers, server: "pg1", at: 0) as PostgresStatistics?)
         return report

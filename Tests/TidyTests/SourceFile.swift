@@ -81,10 +81,11 @@ extension String {
     func has(_ word: String) -> Bool { strstr(self, word) != nil }
 }
 
-/// The four targets that decide, and what each may import.
+/// The targets that decide, and what each may import.
 enum PureBlock {
     static let imports: [(target: String, may: [String])] = [
-        ("Consensus", []),
+        ("Units", []),
+        ("Consensus", ["Units"]),
         ("Supervision", ["Consensus"]),
         ("Config", ["Consensus"]),
         ("Simulator", ["Consensus", "Supervision"]),

@@ -8,7 +8,7 @@ internal import Synchronization
 /// The kernels that tests run on often have no netem.
 final class DelayLine: Sendable {
     private struct Frame {
-        let due: Int64
+        let due: Instant
         let bytes: [UInt8]
         let exit: Int32
     }
@@ -57,17 +57,17 @@ final class DelayLine: Sendable {
         var buffer = [UInt8](repeating: 0, count: longestFrame)
         while !stop.isDue.load(ordering: .relaxed) {
             var polled = [ends.0, ends.1].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
-            let next = first < waiting.count ? waiting[first].due - BootClock.now() : 100_000_000
+            let next = first < waiting.count ? waiting[first].due.remaining.nanoseconds : 100_000_000
             _ = poll(&polled, 2, Int32(clamping: max(0, next + 999_999) / 1_000_000))
             for (entry, exit) in [ends, (ends.1, ends.0)] {
                 while waiting.count - first < mostFrames {
                     let length = read(entry, &buffer, buffer.count)
                     if length <= 0 { break }
-                    let due = BootClock.now() + delay.now.load(ordering: .relaxed)
+                    let due = Deadline.after(.nanoseconds(delay.now.load(ordering: .relaxed)))
                     waiting.append(Frame(due: due, bytes: Array(buffer[..<length]), exit: exit))
                 }
             }
-            while first < waiting.count, waiting[first].due <= BootClock.now() {
+            while first < waiting.count, waiting[first].due.isPast {
                 _ = write(waiting[first].exit, waiting[first].bytes, waiting[first].bytes.count)
                 first += 1
             }

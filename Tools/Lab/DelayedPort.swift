@@ -19,7 +19,7 @@ public final class DelayedPort: Sendable {
         try Thread.start(name: "delayed-port") {
             while case let client = accept(listener, nil, nil), client >= 0 {
                 do {
-                    let server = try Sockets.connectBlocking(to: far, seconds: 60)
+                    let server = try Sockets.connectBlocking(to: far, timeout: .seconds(60))
                     try Thread.start(name: "delayed") { Self.relay(client, server, delay) }.detach()
                 } catch { close(client) }
             }
@@ -33,19 +33,19 @@ public final class DelayedPort: Sendable {
 
     private static func relay(_ one: Int32, _ other: Int32, _ delay: Duration) {
         defer { for end in [one, other] { close(end) } }
-        var waiting: [(due: Int64, bytes: [UInt8], exit: Int32)] = []
+        var waiting: [(due: Instant, bytes: [UInt8], exit: Int32)] = []
         var (buffer, isOpen) = ([UInt8](repeating: 0, count: 1 << 18), true)
         while isOpen || !waiting.isEmpty {
             var polled = [one, other].map { pollfd(fd: isOpen ? $0 : -1, events: Int16(POLLIN), revents: 0) }
-            let rest = waiting.first.map { max(0, $0.due - BootClock.now() + 999_999) / 1_000_000 } ?? -1
+            let rest = waiting.first?.due.pollTimeout ?? -1
             _ = poll(&polled, 2, Int32(clamping: rest))
             for (entry, exit) in zip(polled, [other, one]) where entry.revents != 0 {
                 let length = read(entry.fd, &buffer, buffer.count)
                 isOpen = isOpen && length > 0
                 if length <= 0 { continue }
-                waiting.append((BootClock.now() + delay.nanoseconds, Array(buffer[..<length]), exit))
+                waiting.append((BootClock.now() + delay, Array(buffer[..<length]), exit))
             }
-            while let next = waiting.first, next.due <= BootClock.now() {
+            while let next = waiting.first, next.due.isPast {
                 waiting.removeFirst()
                 if send(next.exit, next.bytes, next.bytes.count, Int32(MSG_NOSIGNAL)) < 0 { return }
             }

@@ -33,7 +33,7 @@ public enum Tool {
         guard let program = words.first else { throw LabError("no command to run") }
         let (exit, output, error) = try ChildProcess.run(
             path(program), Array(words.dropFirst()), environment: variables(environment),
-            workingDirectory: directory ?? "/", until: BootClock.now() + limit.nanoseconds,
+            workingDirectory: directory ?? "/", until: .after(limit),
             captureLimit: 1 << 20)
         switch exit {
         case .status(let code): return Outcome(status: code, output: output, error: error)
@@ -64,12 +64,5 @@ public enum Tool {
             return "\(place)/\(program)"
         }
         throw LabError("'\(program)' is not installed here; run: make deps")
-    }
-}
-
-extension Duration {
-    var nanoseconds: Int64 {
-        let (whole, attoseconds) = components
-        return whole * 1_000_000_000 + attoseconds / 1_000_000_000
     }
 }

@@ -55,7 +55,7 @@ struct SimulatedClock {
 
     /// The first moment at which the clock shows at least `instant`.
     func moment(of instant: Instant) -> WorldTime {
-        if instant == .distantFuture { return .never }
+        if instant == .never { return .never }
         let ahead = instant.nanoseconds - anchor.local.nanoseconds
         guard ahead > 0 else { return anchor.world }
         let passed = ahead - ahead * partsPerMillion / (1_000_000 + partsPerMillion)

@@ -52,7 +52,7 @@ enum SimulateCommand {
         let began = BootClock.now()
         let outcome = simulation.run(
             tailLimit: plan.isVerbose ? 0 : tail, sink: plan.isVerbose ? { print($0) } : nil)
-        report(outcome, BootClock.now() - began)
+        report(outcome, began.elapsed.nanoseconds)
         printDigest(of: outcome, seed: simulation.seed)
         guard let violation = outcome.violation else {
             print("1 passed, 0 failed")
@@ -134,7 +134,7 @@ enum SimulateCommand {
             return 1
         }
         let result = board.result
-        let spent = BootClock.now() - began
+        let spent = began.elapsed.nanoseconds
         print(
             "# \(seconds(result.length)) s simulated in \(spent / 1_000_000) ms, "
                 + "\(ratio(result.length, spent)) times real time on \(plan.jobs) threads, "

@@ -145,7 +145,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
                 && archiver.library.isEmpty
         }
         while !(try isInForce()) {
-            if Deadline.isPast(deadline) { throw BackupError("Postgres has not taken the archive_command") }
+            if deadline.isPast { throw BackupError("Postgres has not taken the archive_command") }
             Deadline.pause(.milliseconds(100))
         }
         do throws(BackupError) {

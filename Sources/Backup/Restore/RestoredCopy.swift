@@ -87,7 +87,8 @@ public struct RestoredCopy {
 
     public func stop() throws {
         guard Postmaster.find(instance) != nil else { return }
-        _ = try instance.run("pg_ctl", ["stop", "-m", "immediate", "-D", instance.dataDirectory], limit: 70)
+        _ = try instance.run(
+            "pg_ctl", ["stop", "-m", "immediate", "-D", instance.dataDirectory], timeout: .seconds(70))
     }
 
     /// postgresql.conf includes the agent's file last, and only ALTER SYSTEM would override that.

@@ -92,8 +92,8 @@ public struct ControlClient {
             case .closed, nil: throw .broken("the connection was closed")
             case .wouldBlock: break
             }
-            let left = deadline.map { max(0, ($0 - BootClock.now() + 999_999) / 1_000_000) } ?? -1
-            if left == 0 { throw .silent(path: path, seconds: silence?.components.seconds ?? 0) }
+            let left = deadline.map { $0.pollTimeout } ?? -1
+            if left == 0 { throw .silent(path: path, seconds: silence?.wholeSeconds ?? 0) }
             var wait = pollfd(fd: fd, events: Int16(POLLIN), revents: 0)
             _ = poll(&wait, 1, Int32(clamping: left))
         }

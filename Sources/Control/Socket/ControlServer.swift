@@ -173,7 +173,7 @@ public final class ControlServer {
         }
         setTimer(client, Self.requestTime) { [unowned self] in
             finish(
-                id, .usage, reason: "no whole request came within \(Self.requestTime.components.seconds) s")
+                id, .usage, reason: "no whole request came within \(Self.requestTime.wholeSeconds) s")
         }
     }
 

@@ -99,7 +99,7 @@ public struct Adoption {
                 + "and pg_ident.conf are not read",
             "it follows the cluster's primary, or is rewound if it has diverged",
         ]
-        let control = try old.run("pg_controldata", ["-D", old.dataDirectory], limit: 10)
+        let control = try old.run("pg_controldata", ["-D", old.dataDirectory], timeout: .seconds(10))
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
             notes.append(
                 "it has neither checksums nor wal_log_hints: if it has diverged, it is cloned, not rewound")

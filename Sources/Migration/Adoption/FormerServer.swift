@@ -14,7 +14,7 @@ struct FormerServer {
     /// The argument of `-D`, which may be a directory that holds only the configuration.
     private var startDirectory: String?
 
-    private static let stopTimeout: Int64 = 600
+    private static let stopTimeout = Duration.seconds(600)
     private static let shortOptions = [
         "-B": "shared_buffers", "-h": "listen_addresses", "-k": "unix_socket_directories",
         "-N": "max_connections", "-p": "port", "-S": "work_mem",
@@ -108,7 +108,7 @@ struct FormerServer {
         let place = [("config_file", file), ("data_directory", old.dataDirectory)]
         let given = options.filter { $0.name == name }.map { ($0.name, $0.value) }
         let arguments = ["-C", name, "-D", defaultDirectory] + ManagedSettings.asArguments(given + place)
-        do { return String(try old.run("postgres", arguments, limit: 30).dropLast()) } catch {
+        do { return String(try old.run("postgres", arguments, timeout: .seconds(30)).dropLast()) } catch {
             throw PostgresError.refused(
                 "Postgres can't read \(file)", PostgresInstance.errorMessage(in: "\(error)"))
         }
@@ -158,10 +158,10 @@ struct FormerServer {
         guard let postmaster, let handle = try ProcessHandle(postmaster.entry) else { return }
         for _ in 1...2 { _ = try session?.query("checkpoint", until: Deadline.after(.seconds(3600))) }
         try handle.signal(SIGINT)
-        guard handle.waitUntilGone(until: Deadline.after(.seconds(Self.stopTimeout))) else {
+        guard handle.waitUntilGone(until: Deadline.after(Self.stopTimeout)) else {
             throw PostgresError.refused(
                 "stopping Postgres",
-                "process \(handle.pid) still runs after \(Self.stopTimeout) s: its server log says what it "
+                "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: its server log says what it "
                     + "waits for. Run adopt again when it has ended")
         }
     }

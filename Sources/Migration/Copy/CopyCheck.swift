@@ -91,7 +91,7 @@ struct CopyCheck {
 
     /// Replay of CREATE TABLESPACE sets the link to the origin's path, wherever it led before.
     private func tablespacesInWAL() throws -> [String] {
-        let text = try copy.run("pg_controldata", ["-D", directory], limit: 10)
+        let text = try copy.run("pg_controldata", ["-D", directory], timeout: .seconds(10))
         let control = try ControlData(parsing: text)
         guard control.state != .shutDown,
             let redo = text.firstMatch(of: #/REDO location: +(\S+)/#).flatMap({ LSN(String($0.1)) })
@@ -106,7 +106,7 @@ struct CopyCheck {
             // It fails where the WAL ends.
             let (_, output, _) = try ChildProcess.run(
                 copy.program("pg_waldump"), ["-p", wal.path, "-r", "Tablespace", "-s", "\(start)"] + range,
-                environment: PostgresInstance.plainEnvironment, until: .max)
+                environment: PostgresInstance.plainEnvironment, until: .never)
             return output.matches(of: #/desc: CREATE \d+ "(.*)"/#).map { String($0.1) }
         }
     }

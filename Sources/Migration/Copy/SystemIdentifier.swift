@@ -25,7 +25,7 @@ struct SystemIdentifier {
         try Files.replaceDurably(marker, [])
         try Files.replaceDurably(controlFile, bytes, mode: try Files.mode(of: controlFile))
         // Each segment names the identifier too. After a clean stop none of them is needed.
-        _ = try instance.run("pg_resetwal", ["-D", instance.dataDirectory], limit: 3600)
+        _ = try instance.run("pg_resetwal", ["-D", instance.dataDirectory], timeout: .seconds(3600))
         try Files.syncDirectory(instance.data("pg_wal"))
         try Files.removeDurably(marker)
         return identifier

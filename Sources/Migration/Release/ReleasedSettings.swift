@@ -78,7 +78,8 @@ struct ReleasedSettings {
 
     /// The value that the files give a setting.
     private func filed(_ name: String) throws -> String {
-        let text = try instance.run("postgres", ["-D", instance.dataDirectory, "-C", name], limit: 10)
+        let text = try instance.run(
+            "postgres", ["-D", instance.dataDirectory, "-C", name], timeout: .seconds(10))
         return String(text.prefix { !$0.isNewline })
     }
 

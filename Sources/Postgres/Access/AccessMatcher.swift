@@ -1,13 +1,15 @@
+package import Platform
+
 /// Applies rules as Postgres does. It asks the local Postgres about groups and regular expressions, and only
 /// when a rule needs that.
 package final class AccessMatcher {
     private let instance: PostgresInstance
     private var own: OwnNetworks
-    private let deadline: Int64
+    private let deadline: Deadline
     private var session: Session?
     private var groups: [String: [String]] = [:]
 
-    package init(_ instance: PostgresInstance, until deadline: Int64) throws {
+    package init(_ instance: PostgresInstance, until deadline: Deadline) throws {
         (self.instance, self.deadline) = (instance, deadline)
         own = try OwnNetworks.read()
     }

@@ -20,9 +20,9 @@ enum HostAddresses {
     private struct Entry {
         var addresses: [IPNetwork] = []
         var awaitedUntil = Deadline.after(firstWait)
-        var keptUntil: Int64 = 0
+        var keptUntil = Deadline.zero
         /// Nil during a look-up.
-        var nextLookUp: Int64? = 0
+        var nextLookUp: Instant? = .zero
     }
 
     private static let entries = Mutex<[String: Entry]>([:])
@@ -33,7 +33,7 @@ enum HostAddresses {
         guard !names.isEmpty else { return [:] }
         _ = renew(names)
         _ = Deadline.poll(for: firstWait, every: .milliseconds(2)) {
-            entries.withLock { all in names.allSatisfy { Deadline.isPast(all[$0]?.awaitedUntil ?? 0) } }
+            entries.withLock { all in names.allSatisfy { all[$0]?.awaitedUntil.isPast ?? true } }
         }
         return renew(names)
     }
@@ -56,11 +56,11 @@ enum HostAddresses {
     private static func renew(_ names: Set<String>) -> Table {
         var (table, due): (Table, [String]) = ([:], [])
         entries.withLock { all in
-            all = all.filter { !Deadline.isPast($0.value.keptUntil) || $0.value.nextLookUp == nil }
+            all = all.filter { !$0.value.keptUntil.isPast || $0.value.nextLookUp == nil }
             for name in names {
                 var entry = all[name] ?? Entry()
                 entry.keptUntil = Deadline.after(retention)
-                if entry.nextLookUp.map(Deadline.isPast) == true {
+                if entry.nextLookUp?.isPast == true {
                     entry.nextLookUp = nil
                     due.append(name)
                 }
@@ -92,7 +92,7 @@ enum HostAddresses {
         }
         entries.withLock { all in
             if let addresses { all[name]?.addresses = Array(addresses) }
-            all[name]?.awaitedUntil = 0
+            all[name]?.awaitedUntil = .zero
             all[name]?.nextLookUp = Deadline.after(interval)
         }
     }

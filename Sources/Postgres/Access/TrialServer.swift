@@ -9,7 +9,7 @@ internal import Platform
 package struct TrialServer {
     let instance: PostgresInstance
     /// For all starts together. Postgres looks up the names of RADIUS servers when it loads the rules.
-    let deadline: Int64
+    let deadline: Deadline
 
     /// What a trial server has written, and how it ended if it did not come up.
     struct Run {
@@ -96,14 +96,14 @@ package struct TrialServer {
     ///
     /// - Parameter visit: runs while the server is up. It refuses every login with `cannotConnectNow`.
     func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws -> Run {
-        if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "the trial server") }
+        if deadline.isPast { throw PostgresError(.timedOut, "the trial server") }
         let server = try PrivateServer.start(
             instance, arguments(in: directory, Self.smallness + settings), keeping: 1 << 20)
         func isUp() -> Bool {
             server.captured(.error).split(separator: "\n").contains { $0.hasPrefix("startup ") }
         }
         var exit: ChildProcess.Exit?
-        while exit == nil, !isUp(), !Deadline.isPast(deadline) {
+        while exit == nil, !isUp(), !deadline.isPast {
             exit = server.wait(until: Deadline.after(.milliseconds(10)))
         }
         let cameUp = isUp()
@@ -118,6 +118,8 @@ package struct TrialServer {
     /// The value that the member's configuration files give a setting.
     func setting(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + ManagedSettings(instance: instance).arguments
-        return try instance.run("postgres", arguments + ["-C", name], limit: 3).filter { !$0.isNewline }
+        return try instance.run("postgres", arguments + ["-C", name], timeout: .seconds(3)).filter {
+            !$0.isNewline
+        }
     }
 }

@@ -304,7 +304,7 @@ public struct Accounts {
                    + (select count(*) from pg_roles where oid = $1::oid and rolcanlogin)
             """
         while try session.query(ending, [oid], until: deadline).value != "0" {
-            if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "ending the sessions") }
+            if deadline.isPast { throw PostgresError(.timedOut, "ending the sessions") }
             Deadline.pause(.milliseconds(50))
         }
     }

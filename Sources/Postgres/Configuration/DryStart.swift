@@ -178,7 +178,7 @@ struct DryStart {
             server.arguments(in: directory, settings) + ["-C", name],
             environment: PrivateServer.environment, until: server.deadline)
         guard exit.isSuccess, let units = Int(output.filter { !$0.isWhitespace }) else {
-            if Deadline.isPast(server.deadline) { throw PostgresError(.timedOut, "the trial server") }
+            if server.deadline.isPast { throw PostgresError(.timedOut, "the trial server") }
             return Self.reason(in: error)
         }
         let needed = units / unitsPerMegabyte

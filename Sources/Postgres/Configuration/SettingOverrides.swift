@@ -10,7 +10,7 @@ package struct SettingOverrides {
 
     let instance: PostgresInstance
     let session: Session
-    let deadline: Int64
+    let deadline: Deadline
 
     private var path: String { instance.data(Self.fileName) }
 

@@ -127,7 +127,7 @@ extension PostgresInstance {
         let managed: [String]
         do { managed = try ManagedSettings(instance: self).arguments } catch { return error.description }
         let arguments = ["-D", dataDirectory] + managed + given + ["-C", "data_directory"]
-        do { _ = try run("postgres", arguments, limit: 10) } catch {
+        do { _ = try run("postgres", arguments, timeout: .seconds(10)) } catch {
             return Self.errorMessage(in: "\(error)")
         }
         return nil
@@ -163,7 +163,7 @@ extension PostgresInstance {
     }
 
     /// A library that fails when a session loads it keeps everybody out. A start does not tell.
-    private func refusal(toSessionsOf start: DryStart, until deadline: Int64) -> String? {
+    private func refusal(toSessionsOf start: DryStart, until deadline: Deadline) -> String? {
         guard Self.ofLogins.contains(where: start.change.touches) else { return nil }
         // If logins fail without the settings too, only the files tell something.
         guard (try? openSession(until: deadline)) != nil else {
@@ -188,7 +188,7 @@ extension PostgresInstance {
         }
     }
 
-    private func look(_ names: [String], _ trial: inout SettingsTrial, until deadline: Int64) {
+    private func look(_ names: [String], _ trial: inout SettingsTrial, until deadline: Deadline) {
         do throws(PostgresError) {
             let session = try openSession(until: deadline)
             let rows = try session.query(

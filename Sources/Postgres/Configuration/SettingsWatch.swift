@@ -32,10 +32,10 @@ final class SettingsWatch {
         var archives = false
     }
 
-    private var last: (occasion: Occasion, at: Int64, finding: Finding)?
+    private var last: (occasion: Occasion, at: Instant, finding: Finding)?
 
     /// The control file is read anew this often.
-    private static let interval: Int64 = 30_000_000_000
+    private static let interval = Duration.seconds(30)
     /// More would only make `status` long.
     private static let namesShown = 8
 
@@ -43,9 +43,9 @@ final class SettingsWatch {
     func forget() { last = nil }
 
     func look(
-        _ session: Session, _ occasion: Occasion, required: () -> [String: Int]?, _ deadline: Int64
+        _ session: Session, _ occasion: Occasion, required: () -> [String: Int]?, _ deadline: Deadline
     ) throws(PostgresError) -> Finding {
-        if let last, last.occasion == occasion, BootClock.now() - last.at < Self.interval {
+        if let last, last.occasion == occasion, last.at.elapsed < Self.interval {
             return last.finding
         }
         let required = occasion.replay == nil ? [:] : required() ?? [:]

@@ -1,4 +1,4 @@
-internal import Platform
+package import Platform
 
 /// The database that the agent's sessions are in (docs/internals/postgres.md: The agent's sessions).
 ///
@@ -33,7 +33,7 @@ package struct AgentDatabase {
         """
 
     /// Records which databases and superusers exist now. Only one thread may call this.
-    func remember(by session: Session, until deadline: Int64) throws {
+    func remember(by session: Session, until deadline: Deadline) throws {
         let names = try session.query(Self.question, until: deadline).firstColumn
         let text = names.map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
@@ -42,7 +42,7 @@ package struct AgentDatabase {
 
     /// Whether the session is in `postgres`, and that has a connection limit. A superuser gets in anyway,
     /// and the remembered names may be older than the limit.
-    static func isLimited(_ session: Session, until deadline: Int64) throws(PostgresError) -> Bool {
+    static func isLimited(_ session: Session, until deadline: Deadline) throws(PostgresError) -> Bool {
         guard session.database == usual else { return false }
         let limit = "select datconnlimit from pg_database where datname = current_database()"
         return try session.query(limit, until: deadline).value != "-1"
@@ -77,7 +77,7 @@ extension Session {
     /// - Parameter passes: whether the next one is tried after this error, too.
     /// - Throws: any other error; when none takes sessions, that of the first.
     package static func open(
-        _ parameters: [String: String], inOneOf databases: [String], until deadline: Int64,
+        _ parameters: [String: String], inOneOf databases: [String], until deadline: Deadline,
         passes: (SQLState) -> Bool = { _ in false }
     ) throws(PostgresError) -> Session {
         var first: PostgresError?
@@ -99,7 +99,7 @@ extension PostgresInstance {
     /// mend the role, and without a session it would never follow the primary that has.
     ///
     /// - Parameter settings: `name=value`, in place of the agent's usual ones.
-    package func openSession(_ settings: [String] = [], until deadline: Int64) throws(PostgresError)
+    package func openSession(_ settings: [String] = [], until deadline: Deadline) throws(PostgresError)
         -> Session
     {
         var parameters = localParameters
@@ -111,7 +111,7 @@ extension PostgresInstance {
     }
 
     /// The kept session, or else a new one, which is kept unless it is in a borrowed database.
-    func session(keptIn kept: inout Session?, _ settings: [String] = [], until deadline: Int64)
+    func session(keptIn kept: inout Session?, _ settings: [String] = [], until deadline: Deadline)
         throws(PostgresError) -> Session
     {
         if let kept, !kept.isBroken { return kept }
@@ -120,7 +120,8 @@ extension PostgresInstance {
         return session
     }
 
-    package func openSession(with parameters: [String: String], until deadline: Int64) throws(PostgresError)
+    package func openSession(with parameters: [String: String], until deadline: Deadline)
+        throws(PostgresError)
         -> Session
     {
         try Session.open(parameters, inOneOf: AgentDatabase(instance: self).candidates, until: deadline)

@@ -7,7 +7,7 @@ public final class Pooler {
     /// undone.
     private static let budget = Duration.seconds(10)
 
-    private static let retryEvery: Int64 = 1_000_000_000
+    private static let retryEvery = Duration.seconds(1)
     /// A PgBouncer that can't be reached for so long is not there, and forgets its pause when it ends.
     private static let mostAttempts = 30
 
@@ -67,7 +67,7 @@ public final class Pooler {
             guard attempt < Self.mostAttempts else {
                 return Log.warning("PgBouncer: RESUME failed: \(error)")
             }
-            loop.at(BootClock.now() + Self.retryEvery) { [weak self] in
+            loop.after(Self.retryEvery) { [weak self] in
                 if self?.isPaused == false { self?.resume(attempt: attempt + 1) }
             }
         }

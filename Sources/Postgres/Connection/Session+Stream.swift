@@ -32,7 +32,7 @@ extension Session {
     /// Asks a walsender for the WAL at this position, and waits for the first of it. Drop the session then.
     ///
     /// - Throws: the server's refusal.
-    func tryStreaming(from position: Position, until deadline: Int64) throws(PostgresError) {
+    func tryStreaming(from position: Position, until deadline: Deadline) throws(PostgresError) {
         let doing = "streaming from \(position)"
         guard PQsendQuery(connection, "START_REPLICATION \(position.lsn) TIMELINE \(position.timeline)") == 1,
             PQflush(connection) == 0

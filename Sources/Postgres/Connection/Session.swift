@@ -1,6 +1,6 @@
 internal import CPostgres
 internal import Glibc
-internal import Platform
+package import Platform
 
 /// One libpq connection, used through libpq's asynchronous half only, so that every wait has an end.
 ///
@@ -32,8 +32,8 @@ package final class Session {
     /// - Parameters:
     ///   - parameters: libpq's keywords. `host` should be a directory or an address: looking a name up
     ///     blocks.
-    ///   - deadline: of `BootClock`, for the whole of it.
-    package static func open(_ parameters: [String: String], until deadline: Int64) throws(PostgresError)
+    ///   - deadline: for the whole of it.
+    package static func open(_ parameters: [String: String], until deadline: Deadline) throws(PostgresError)
         -> Session
     {
         let doing = "connecting to \(parameters["host"] ?? "Postgres")"
@@ -60,14 +60,14 @@ package final class Session {
     }
 
     package func query(
-        _ statement: String, _ values: [String?] = [], until deadline: Int64
+        _ statement: String, _ values: [String?] = [], until deadline: Deadline
     ) throws(PostgresError) -> Rows {
         try answer(to: statement, sent: send(statement, values, isBinary: false), until: deadline)
     }
 
     /// Runs one statement whose answer is one `bytea`; nil for NULL.
     func bytes(
-        _ statement: String, _ values: [String?], until deadline: Int64
+        _ statement: String, _ values: [String?], until deadline: Deadline
     ) throws(PostgresError) -> [UInt8]? {
         var bytes: [UInt8]?
         try receive(statement, sent: send(statement, values, isBinary: true), until: deadline) { result in
@@ -80,7 +80,7 @@ package final class Session {
 
     /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
     /// views that is most of the work.
-    package func query(repeated statement: String, until deadline: Int64) throws(PostgresError) -> Rows {
+    package func query(repeated statement: String, until deadline: Deadline) throws(PostgresError) -> Rows {
         let name = prepared[statement] ?? "repeated_\(prepared.count)"
         if prepared[statement] == nil {
             let sent = PQsendPrepare(connection, name, statement, 0, nil)
@@ -92,7 +92,7 @@ package final class Session {
     }
 
     /// Runs a command of the replication protocol, which takes no values.
-    func command(_ text: String, until deadline: Int64) throws(PostgresError) -> Rows {
+    func command(_ text: String, until deadline: Deadline) throws(PostgresError) -> Rows {
         try answer(to: text, sent: PQsendQuery(connection, text), until: deadline)
     }
 
@@ -128,7 +128,7 @@ package final class Session {
     }
 
     private func answer(
-        to statement: String, sent: Int32, until deadline: Int64
+        to statement: String, sent: Int32, until deadline: Deadline
     ) throws(PostgresError) -> Rows {
         var rows = Rows()
         try receive(statement, sent: sent, until: deadline) { rows = Self.rows(of: $0) }
@@ -137,7 +137,7 @@ package final class Session {
 
     /// - Parameter take: is shown a result with rows, which is gone afterwards.
     private func receive(
-        _ statement: String, sent: Int32, until deadline: Int64, take: (OpaquePointer) -> Void
+        _ statement: String, sent: Int32, until deadline: Deadline, take: (OpaquePointer) -> Void
     ) throws(PostgresError) {
         // This text is built only on failure, because the poller queries every second.
         var doing: String {
@@ -213,15 +213,15 @@ package final class Session {
         return PostgresError(.unreachable, doing, text)
     }
 
-    func wait(for events: Int16, until deadline: Int64) -> Bool {
+    func wait(for events: Int16, until deadline: Deadline) -> Bool {
         while true {
-            let left = max(0, (deadline - BootClock.now() + 999_999) / 1_000_000)
+            let left = deadline.pollTimeout
             // The socket is fetched each time, because libpq may have moved on to another one.
             var wait = pollfd(fd: PQsocket(connection), events: events, revents: 0)
             let count = poll(&wait, 1, Int32(clamping: left))
             if count > 0 { return true }
             if count < 0, errno != EINTR { return true }
-            if BootClock.now() >= deadline { return false }
+            if deadline.isPast { return false }
         }
     }
 

@@ -14,7 +14,7 @@ struct SpareLogin {
     /// Each attempt reloads Postgres twice, so one that failed is not repeated sooner.
     private static let retryAfter = Duration.seconds(5)
     /// The lock on both files. It holds when all superusers were last refused, for each data directory.
-    private static let files = Mutex<[String: Int64]>([:])
+    private static let files = Mutex<[String: Instant]>([:])
 
     /// Runs what writes pg_hba or pg_ident, so that no login puts an older text back.
     static func excluded(during write: () throws -> Bool) throws -> Bool {
@@ -27,7 +27,7 @@ struct SpareLogin {
     private var file: String { instance.runtimeDirectory + "/superusers" }
 
     /// Records the other superusers that may log in. Only one thread may call this.
-    func remember(by session: Session, until deadline: Int64) throws {
+    func remember(by session: Session, until deadline: Deadline) throws {
         let question = """
             select rolname from pg_roles where rolsuper and rolcanlogin and rolname <> current_user
             order by oid limit 8
@@ -59,14 +59,14 @@ struct SpareLogin {
     /// - Parameter refusal: what Postgres said to the agent's own role.
     /// - Throws: that refusal, because it is the one that the operator must see.
     func open(
-        _ parameters: [String: String], after refusal: PostgresError, until deadline: Int64
+        _ parameters: [String: String], after refusal: PostgresError, until deadline: Deadline
     ) throws(PostgresError) -> Session {
         guard instance.operatorRole != nil, let postmaster = Postmaster.find(instance) else { throw refusal }
         var session: Session?
         var isHopeless = false
         Self.files.withLock { refusedAt in
             let last = refusedAt[instance.dataDirectory]
-            isHopeless = last.map { BootClock.now() - $0 < Self.retryAfter.nanoseconds } ?? false
+            isHopeless = last.map { $0.elapsed < Self.retryAfter } ?? false
             if isHopeless { return }
             do {
                 let roles = candidates
@@ -89,7 +89,7 @@ struct SpareLogin {
 
     /// - Returns: nil when Postgres refuses all of the roles.
     private func logIn(
-        _ roles: [String], _ parameters: [String: String], until deadline: Int64
+        _ roles: [String], _ parameters: [String: String], until deadline: Deadline
     ) throws(PostgresError) -> Session? {
         // The postmaster may accept a connection before it acts on the signal.
         for pause in [Duration.zero, .milliseconds(100)] where !roles.isEmpty {

@@ -29,14 +29,14 @@ extension Upstream {
     }
 
     /// Opens a connection of the replication protocol.
-    func replicationSession(from instance: PostgresInstance, until deadline: Int64) throws(PostgresError)
+    func replicationSession(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError)
         -> Session
     {
         try Session.open(parameters(from: instance).merging(["replication": "true"]) { $1 }, until: deadline)
     }
 
     /// Opens a session in the database where the primary's agent has given the replication role its rights.
-    func session(from instance: PostgresInstance, until deadline: Int64) throws(PostgresError) -> Session {
+    func session(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError) -> Session {
         let parameters = parameters(from: instance)
         func open(_ databases: [String]) throws(PostgresError) -> Session {
             try Session.open(parameters, inOneOf: databases, until: deadline) { $0 == .tooManyConnections }

@@ -9,15 +9,15 @@ struct DamageSearch {
     private static let restsForEach: Int64 = 10
 
     private var ofSuspects: (keys: Set<String>, scan: PageScan)?
-    private var ofFailures: (failures: [String: String], began: Int64, scan: PageScan)?
+    private var ofFailures: (failures: [String: String], began: Instant, scan: PageScan)?
     private var ofClone: PageScan?
-    private var restsUntil: Int64 = 0
+    private var restsUntil = Deadline.zero
 
     /// Searches until the deadline, the most urgent files first, and records what it has found.
     ///
     /// - Parameter checksClone: false while the disk has more urgent work.
     mutating func advance(
-        under postmaster: Postmaster, _ layout: PageScan.Layout, checksClone: Bool, until deadline: Int64
+        under postmaster: Postmaster, _ layout: PageScan.Layout, checksClone: Bool, until deadline: Deadline
     ) throws {
         let instance = postmaster.instance
         let record = DamageRecord.of(instance)
@@ -51,8 +51,7 @@ struct DamageSearch {
             }
             ofSuspects = (record.suspects, PageScan(files: files, layout, sparesRecent: true, at: instance))
         }
-        if ofFailures == nil, !record.unexplained.isEmpty, record.pages.isEmpty || Deadline.isPast(restsUntil)
-        {
+        if ofFailures == nil, !record.unexplained.isEmpty, record.pages.isEmpty || restsUntil.isPast {
             let directories = try RelationFile.directories(of: instance).filter {
                 record.unexplained[String($0.split(separator: "/").last ?? "")] != nil
             }
@@ -73,7 +72,7 @@ struct DamageSearch {
         }
         if let (failures, began, scan) = ofFailures, scan.isDone {
             record.unexplained = record.unexplained.filter { failures[$0.key] != $0.value }
-            (ofFailures, restsUntil) = (nil, BootClock.now() + (BootClock.now() - began) * Self.restsForEach)
+            (ofFailures, restsUntil) = (nil, BootClock.now() + began.elapsed * Self.restsForEach)
             if pages.isEmpty {
                 Log.warning("Postgres has counted a checksum failure, but no page on disk is damaged now")
             }

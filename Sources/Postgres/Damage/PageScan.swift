@@ -13,7 +13,7 @@ struct PageScan {
         let recent: ClosedRange<LSN>
 
         /// Returns nil for data without checksums.
-        init?(_ session: Session, until deadline: Int64) throws(PostgresError) {
+        init?(_ session: Session, until deadline: Deadline) throws(PostgresError) {
             let question = """
                 select current_setting('block_size'), blocks_per_segment, redo_lsn,
                        case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
@@ -56,8 +56,8 @@ struct PageScan {
     var isDone: Bool { directories.isEmpty && files.isEmpty }
 
     /// - Parameter damaged: see `DamageRecord.pages`. It is brought up to date for each finished file.
-    mutating func advance(_ damaged: inout [String: UInt32], until deadline: Int64) throws {
-        while !isDone, !Deadline.isPast(deadline) {
+    mutating func advance(_ damaged: inout [String: UInt32], until deadline: Deadline) throws {
+        while !isDone, !deadline.isPast {
             guard let file = files.last else {
                 let directory = directories[0]
                 files = try Files.listIfPresent(instance.data(directory)).compactMap {

@@ -38,7 +38,8 @@ package struct ControlData: Hashable, Sendable {
 
     package static func read(_ instance: PostgresInstance, directory: String? = nil) throws -> ControlData {
         let directory = directory ?? instance.dataDirectory
-        return try ControlData(parsing: try instance.run("pg_controldata", ["-D", directory], limit: 10))
+        return try ControlData(
+            parsing: try instance.run("pg_controldata", ["-D", directory], timeout: .seconds(10)))
     }
 
     package init(parsing text: String) throws {

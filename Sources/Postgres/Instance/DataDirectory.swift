@@ -92,7 +92,7 @@ package enum DataDirectory {
 
     /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
     package static func binaryVersion(_ instance: PostgresInstance) throws -> String {
-        let text = try instance.run("postgres", ["--version"], limit: 10)
+        let text = try instance.run("postgres", ["--version"], timeout: .seconds(10))
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)/#) else {
             throw PostgresError.refused("postgres --version", "it says '\(text)'")
         }

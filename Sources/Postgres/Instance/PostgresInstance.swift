@@ -141,12 +141,12 @@ public struct PostgresInstance: Hashable, Sendable {
     ///
     /// - Parameter keepsLog: false for a probe, which must not wait for the disk of the logs.
     /// - Throws: with the last lines of its output, when it fails or needs longer than `limit` seconds.
-    package func run(_ name: String, _ arguments: [String], limit: Int64, keepsLog: Bool = false) throws
+    package func run(_ name: String, _ arguments: [String], timeout: Duration, keepsLog: Bool = false) throws
         -> String
     {
         let (exit, output, error) = try ChildProcess.run(
             program(name), arguments, environment: Self.plainEnvironment,
-            until: BootClock.now() + limit * 1_000_000_000)
+            until: .after(timeout))
         guard exit.isSuccess else {
             let said = error.isEmpty ? output : error
             let log = keepsLog ? keepLog(of: name, output + error) : ""

@@ -92,7 +92,7 @@ package struct Postmaster {
         let first = try askToEnd()
         try meanwhile()
         try awaitEnd(first)
-        Deadline.pause(.nanoseconds(max(0, lookAgain - BootClock.now())))
+        Deadline.pause(lookAgain.remaining)
         try awaitEnd(try askToEnd())
     }
 

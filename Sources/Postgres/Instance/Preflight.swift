@@ -49,7 +49,7 @@ extension PostgresInstance {
     ///
     /// - Throws: with the release that would do.
     public func checkWaitingCommits() throws(PreflightFailure) {
-        let text = try requiring { try run("postgres", ["--version"], limit: 10) }
+        let text = try requiring { try run("postgres", ["--version"], timeout: .seconds(10)) }
         if let refusal = Self.refusal(toRelease: text) { throw refusal }
     }
 

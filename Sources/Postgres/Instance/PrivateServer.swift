@@ -38,7 +38,8 @@ package enum PrivateServer {
 
     /// Runs statements, one on a line, in single-user mode, where no password is needed.
     package static func runAlone(
-        _ instance: PostgresInstance, _ statements: String, _ settings: Settings, until deadline: Int64 = .max
+        _ instance: PostgresInstance, _ statements: String, _ settings: Settings,
+        until deadline: Deadline = .never
     ) throws -> (isSuccess: Bool, output: String, error: String) {
         // Without a checkpointer nobody tells a commit that it need not wait.
         let common = [

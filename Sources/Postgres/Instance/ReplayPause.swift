@@ -26,7 +26,8 @@ package struct ReplayPause {
     /// Marks a pause, pauses a postmaster that was started during one, and notices the operator's resume.
     ///
     /// - Parameter seemsPaused: what a query has found a moment ago.
-    func follow(_ postmaster: Postmaster, seemsPaused: Bool, _ session: Session, until deadline: Int64) throws
+    func follow(_ postmaster: Postmaster, seemsPaused: Bool, _ session: Session, until deadline: Deadline)
+        throws
     {
         if !seemsPaused, !isMarked { return }
         let name = "\(postmaster.entry.pid)-\(postmaster.entry.startTime)-\(try BootID.current.prefix(8))"

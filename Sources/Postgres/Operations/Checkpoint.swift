@@ -36,7 +36,7 @@ struct Checkpoint {
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
         // This one writes what changed during the first, and in a nearly full segment creates the next.
-        if !Deadline.isPast(limit) { try checkpoint() }
+        if !limit.isPast { try checkpoint() }
         if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
             || isFilled
         {
@@ -85,8 +85,7 @@ struct Checkpoint {
         let values = [successor, "\(try SyncCommit(context: context).flushed(session))"]
         let holder = "select pid from pg_stat_replication where application_name = $1 and flush_lsn >= $2"
         let limit = Deadline.after(Self.successorTimeout)
-        while !Deadline.isPast(limit), try session.query(holder, values, until: context.deadline).value == nil
-        {
+        while !limit.isPast, try session.query(holder, values, until: context.deadline).value == nil {
             Deadline.pause(.milliseconds(5))
         }
     }

@@ -34,7 +34,7 @@ extension OperationContext {
         case .stop(let bound, let draining, let dispensable):
             let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
-            found.drainTime = .nanoseconds(BootClock.now() - began)
+            found.drainTime = began.elapsed
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable)
             }

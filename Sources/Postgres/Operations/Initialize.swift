@@ -51,7 +51,7 @@ struct Initialize {
             [
                 "-D", unfinished, "-U", credentials.adminRole, "--data-checksums", "--encoding=UTF8",
                 "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256",
-            ], limit: 300, keepsLog: true)
+            ], timeout: .seconds(300), keepsLog: true)
         _ = try Files.append(unfinished + "/postgresql.conf", Array(Self.settings.utf8), mode: 0o600)
         try markBootstrap(in: unfinished)
         try Files.removeTree(instance.dataDirectory)

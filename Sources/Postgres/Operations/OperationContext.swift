@@ -28,7 +28,7 @@ struct OperationContext {
         repeat {
             if let report = statusQuery.look() { return report }
             Deadline.pause(.milliseconds(50))
-        } while !Deadline.isPast(deadline)
+        } while !deadline.isPast
         return PostgresReport(state: .unresponsive, takenAt: .zero)
     }
 
@@ -59,7 +59,7 @@ struct OperationContext {
     private static let queryTimeout = Duration.seconds(10)
 
     /// The deadline of an ordinary query that begins now.
-    var deadline: Int64 { Deadline.after(Self.queryTimeout) }
+    var deadline: Deadline { Deadline.after(Self.queryTimeout) }
 
     func requireStopped(_ doing: String) throws {
         if try guardEndpoint.state().postmaster != nil {

@@ -55,20 +55,21 @@ final class Prewarm: Sendable {
             while !cancellation.isCancelled, let batch = batches.withLock({ $0.popLast() }) {
                 let read = try session.query(Self.reading, batch, until: deadline).value
                 bytes.add(read.flatMap { Int($0) } ?? 0, ordering: .relaxed)
-                if Deadline.isPast(deadline) { throw PostgresError(.timedOut, "reading the pages") }
+                if deadline.isPast { throw PostgresError(.timedOut, "reading the pages") }
             }
         } catch { Log.notice("\(target.member) is not fully prewarmed: \(error)") }
     }
 
     /// The function of pg_buffercache is declared in a transaction that is never committed, so no database
     /// needs the extension. The replica role keeps event triggers from firing.
-    private static func list(by session: Session, until deadline: Int64) throws(PostgresError) -> [[String?]]
+    private static func list(by session: Session, until deadline: Deadline) throws(PostgresError)
+        -> [[String?]]
     {
         _ = try session.command(
             """
             begin read write;
             set local session_replication_role = replica;
-            set local statement_timeout = \(timeout.components.seconds * 1000);
+            set local statement_timeout = \(timeout.wholeSeconds * 1000);
             create function pg_temp.buffers() returns setof record
                 language c as '$libdir/pg_buffercache', 'pg_buffercache_pages'
             """, until: deadline)

@@ -17,7 +17,7 @@ final class Verified: Sendable {
         /// The WAL files that a former primary had not archived when it started as a standby.
         var unarchived: [String] = []
         var told: [String: String] = [:]
-        var lastStart: Int64?
+        var lastStart: Instant?
         /// Runs in a row that ended with a crash soon after their start.
         var shortRuns = 0
         var analyzedUpgrade: String?
@@ -66,8 +66,8 @@ final class Verified: Sendable {
     /// - Returns: whether the last two runs crashed within five minutes of their start.
     func noteStart(after exit: GuardState.Exit?) -> Bool {
         state.withLock { state in
-            let length = state.lastStart.flatMap { start in exit.map { $0.at - start } } ?? .max
-            let isShort = exit?.code == 1 && (0...Duration.seconds(300).nanoseconds).contains(length)
+            let length = state.lastStart.flatMap { start in exit.map { $0.at - start } }
+            let isShort = exit?.code == 1 && length.map { $0 >= .zero && $0 <= .seconds(300) } == true
             state.shortRuns = isShort ? state.shortRuns + 1 : 0
             state.lastStart = BootClock.now()
             return state.shortRuns >= 2

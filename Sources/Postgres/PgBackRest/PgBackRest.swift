@@ -166,7 +166,7 @@ public struct PgBackRest: Sendable {
         // `version` refuses all options.
         let words = arguments == ["version"] ? arguments : commonArguments + arguments
         let isBulk = arguments.contains("backup") || arguments.contains("restore")
-        let deadline = limit.map(Deadline.after) ?? .max
+        let deadline = limit.map(Deadline.after) ?? .never
         let (child, exit): (ChildProcess, ChildProcess.Exit?)
         do {
             child = try ChildProcess.spawn(
@@ -182,7 +182,7 @@ public struct PgBackRest: Sendable {
         } catch { throw BackupError("pgBackRest can't be run: \(error)") }
         guard let exit else {
             throw BackupError(
-                "pgBackRest " + (Deadline.isPast(deadline) ? "did not end in time" : "was stopped"))
+                "pgBackRest " + (deadline.isPast ? "did not end in time" : "was stopped"))
         }
         if exit.isSuccess { return child.captured(.output) + (withWarnings ? child.captured(.error) : "") }
         let error = child.captured(.error)

@@ -18,7 +18,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
         let deadline = Deadline.after(Self.timeout)
         let session = try instance.openSession(until: Deadline.after(.seconds(5)))
         func row(_ statement: String, _ values: [String] = []) throws -> [String] {
-            try session.query(statement, values, until: deadline + 2_000_000_000).first?.map { $0 ?? "" }
+            try session.query(statement, values, until: deadline + .seconds(2)).first?.map { $0 ?? "" }
                 ?? []
         }
         let time = RestoreTime.now.microseconds
@@ -38,7 +38,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
             // The archiver tries three times before it rests.
             let fails =
                 try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[1]]) == ["t"]
-            if fails || Deadline.isPast(deadline) {
+            if fails || deadline.isPast {
                 let isOurs = try row("show archive_command") == [instance.pushScript.archiveCommand]
                 let cause = (isOurs ? instance.pushScript.lastError : nil).map { ": " + $0 } ?? ""
                 let why = fails ? "archive_command fails" + cause : "the archiver is behind"

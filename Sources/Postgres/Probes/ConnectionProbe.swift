@@ -11,8 +11,8 @@ public final class ConnectionProbe: Sendable {
     private static let queryTurns = 4
 
     public struct Finding: Hashable, Sendable {
-        /// When the newest probe that was answered, let in or refused, had begun: nanoseconds of `BootClock`.
-        public var passedAt: Int64?
+        /// When the newest probe that was answered, let in or refused, had begun.
+        public var passedAt: Instant?
         /// What the operator should repair. It is nil until two probes in a row have failed, because Postgres
         /// may just be stopping.
         public var advice: String?

@@ -10,7 +10,7 @@ internal import Synchronization
 public final class LSNWatch: Sendable {
     private struct Wait: Sendable {
         let target: LSN?
-        let deadline: Int64
+        let deadline: Deadline
         let answer: @Sendable (WALAnswer) -> Void
     }
 
@@ -61,9 +61,9 @@ public final class LSNWatch: Sendable {
 
     /// - Parameters:
     ///   - target: nil asks for the current LSN.
-    ///   - deadline: `BootClock` time.
     ///   - answer: called once, on the thread of this watch, `budget` after the deadline at the latest.
-    public func ask(_ target: LSN?, by deadline: Int64, _ answer: @escaping @Sendable (WALAnswer) -> Void) {
+    public func ask(_ target: LSN?, by deadline: Deadline, _ answer: @escaping @Sendable (WALAnswer) -> Void)
+    {
         let isStopped = state.withLock { state in
             let wait = Wait(target: target, deadline: deadline, answer: answer)
             if !state.isStopped { state.waits.append(wait) }
@@ -76,10 +76,10 @@ public final class LSNWatch: Sendable {
 
     private func run() {
         var session: Session?
-        var failure: (text: String, until: Int64)?
+        var failure: (text: String, until: Deadline)?
         while !state.withLock({ $0.isStopped }) {
             if state.withLock({ $0.waits.isEmpty }) {
-                let isWanted = bell.takeAll(withinNanoseconds: Self.rest.nanoseconds)
+                let isWanted = bell.takeAll(within: Self.rest)
                 if isWanted.isEmpty {
                     session = nil
                     _ = bell.takeAll()
@@ -87,13 +87,15 @@ public final class LSNWatch: Sendable {
                 continue
             }
             let pause = look(&session, &failure)
-            _ = bell.takeAll(withinNanoseconds: pause.nanoseconds)
+            _ = bell.takeAll(within: pause)
         }
     }
 
     /// - Returns: how long the next poll may wait.
-    private func look(_ session: inout Session?, _ failure: inout (text: String, until: Int64)?) -> Duration {
-        if let failure, !Deadline.isPast(failure.until) { return giveUp(because: failure.text) }
+    private func look(_ session: inout Session?, _ failure: inout (text: String, until: Deadline)?)
+        -> Duration
+    {
+        if let failure, !failure.until.isPast { return giveUp(because: failure.text) }
         do throws(PostgresError) {
             let due = Deadline.after(Self.budget)
             let usable = try instance.session(keptIn: &session, until: due)
@@ -117,7 +119,7 @@ public final class LSNWatch: Sendable {
         return Self.retry
     }
 
-    private func settle(_ verdict: (Wait, Int64) -> WALAnswer?) {
+    private func settle(_ verdict: (Wait, Instant) -> WALAnswer?) {
         let now = BootClock.now()
         let ended: [(Wait, WALAnswer)] = state.withLock { state in
             var (left, ended): ([Wait], [(Wait, WALAnswer)]) = ([], [])

@@ -19,7 +19,7 @@ public final class PostgresPoller: Sendable {
     private let publish: @Sendable (PostgresReport) -> Void
     /// A push to this queue ends the wait between polls.
     private let bell: MessageQueue<Bool>
-    private let quickUntil = Atomic<Int64>(0)
+    private let quickUntil = Atomic(Instant.zero)
     private let isClose = Atomic<Bool>(false)
     private let isYielding = Atomic<Bool>(false)
     private let upkeep: PrimaryUpkeep
@@ -89,7 +89,7 @@ public final class PostgresPoller: Sendable {
 
     private func run() {
         let statusQuery = StatusQuery(instance)
-        var startingSince: Int64?
+        var startingSince: Instant?
         var pace = RetryPace(instance)
         var segments = SparseSegments(instance)
         while !stopped.load(ordering: .acquiring) {
@@ -120,16 +120,16 @@ public final class PostgresPoller: Sendable {
         // A frozen standby that has replayed everything changes only by an operation, whose end hurries the
         // poller again.
         if latest?.hasReplayedAll == true { return Self.steady }
-        return Deadline.isPast(quickUntil.load(ordering: .acquiring)) ? Self.steady : Self.quick
+        return quickUntil.load(ordering: .acquiring).isPast ? Self.steady : Self.quick
     }
 
     private func wait(_ duration: Duration) {
         let latest = Deadline.after(Self.steady)
-        _ = bell.takeAll(withinNanoseconds: duration.nanoseconds)
+        _ = bell.takeAll(within: duration)
         while isYielding.load(ordering: .acquiring), !isClose.load(ordering: .acquiring),
-            !stopped.load(ordering: .acquiring), !Deadline.isPast(latest)
+            !stopped.load(ordering: .acquiring), !latest.isPast
         {
-            _ = bell.takeAll(withinNanoseconds: latest - BootClock.now())
+            _ = bell.takeAll(within: latest.remaining)
         }
     }
 }

@@ -12,7 +12,7 @@ final class PrimaryUpkeep: Sendable {
 
     private struct State {
         var isRunning = false
-        var notBefore: Int64 = 0
+        var notBefore = Instant.zero
         var lastFailure: String?
     }
 
@@ -31,7 +31,7 @@ final class PrimaryUpkeep: Sendable {
     /// - Parameter isQuorum: commits wait for standbys, and those of subscriptions shall as well.
     func begin(isQuorum: Bool) {
         let isDue = state.withLock { state in
-            guard !state.isRunning, Deadline.isPast(state.notBefore) else { return false }
+            guard !state.isRunning, state.notBefore.isPast else { return false }
             state.isRunning = true
             return true
         }
@@ -45,7 +45,7 @@ final class PrimaryUpkeep: Sendable {
         let isNews = state.withLock { state in
             defer { state.lastFailure = failure }
             state.isRunning = false
-            state.notBefore = failure == nil ? 0 : Deadline.after(Self.retry)
+            state.notBefore = failure == nil ? .zero : Deadline.after(Self.retry)
             return failure != state.lastFailure
         }
         if isNews, let failure { tell(failure) }
@@ -62,7 +62,7 @@ final class PrimaryUpkeep: Sendable {
         } catch { return "the agent's periodic maintenance of the primary failed: \(error)" }
     }
 
-    private var deadline: Int64 { Deadline.after(.seconds(10)) }
+    private var deadline: Deadline { Deadline.after(.seconds(10)) }
 
     // MARK: subscriptions
 

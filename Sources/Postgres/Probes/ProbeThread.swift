@@ -44,7 +44,7 @@ public final class ProbeThread<Finding: Sendable>: Sendable {
                     state.finding = found
                     state.isUnderWay = false
                 }
-                _ = bell.takeAll(withinNanoseconds: next - BootClock.now())
+                _ = bell.takeAll(within: next.remaining)
             }
         }.detach()
     }

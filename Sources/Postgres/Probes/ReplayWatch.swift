@@ -8,7 +8,7 @@ internal import Supervision
 struct ReplayWatch {
     /// The time since it last got further.
     struct Standstill {
-        private static let timeout: Int64 = 5_000_000_000
+        private static let timeout = Duration.seconds(5)
         private static let leastSleeps = 5
         /// The first return may have begun before the watch, and the last may have come after the LSNs were
         /// read.
@@ -30,7 +30,7 @@ struct ReplayWatch {
 
         /// This is a guess. A wrong one costs only a restart, since `ClosedStandby.read` proves the end.
         var seemsFinal: Bool {
-            (goesInCircles || sleeps >= Self.leastSleeps) && BootClock.now() - since >= Self.timeout
+            (goesInCircles || sleeps >= Self.leastSleeps) && since.elapsed >= Self.timeout
         }
     }
 

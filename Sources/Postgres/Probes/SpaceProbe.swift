@@ -31,7 +31,7 @@ public final class SpaceProbe: Sendable {
     /// The free space for WAL; nil if the figure is so old that `StorageProbe` has a newer one.
     public var walFreeBytes: UInt64? {
         let found = thread.now.finding
-        guard .nanoseconds(BootClock.now() - found.takenAt) < StorageProbe.interval else { return nil }
+        guard found.takenAt.elapsed < StorageProbe.interval else { return nil }
         return found.disks.first { $0.path == instance.data("pg_wal") }?.freeBytes
     }
 

@@ -33,14 +33,13 @@ public final class StatisticsSampler: Sendable {
     struct Memory {
         fileprivate var session: Session?
         /// The answers to costly questions, by their statements.
-        fileprivate var answers: [String: (answer: Answer, until: Int64)] = [:]
+        fileprivate var answers: [String: (answer: Answer, until: Deadline)] = [:]
         fileprivate var warning = ThrottledWarning()
     }
 
     public struct Answer: Sendable {
         public var rows: [[String?]]
-        /// In nanoseconds.
-        public var took: Int64
+        public var took: Duration
     }
 
     public enum Sample: Sendable {
@@ -82,9 +81,9 @@ public final class StatisticsSampler: Sendable {
             let began = BootClock.now()
             let sample = take(&memory)
             publish(sample)
-            var rest = max(Self.interval - .nanoseconds(BootClock.now() - began), Self.retryInterval)
+            var rest = max(Self.interval - began.elapsed, Self.retryInterval)
             if case .notRunning = sample { rest = Self.retryInterval }
-            BootClock.sleep(nanoseconds: rest.nanoseconds)
+            Deadline.pause(rest)
         }
     }
 
@@ -112,7 +111,7 @@ public final class StatisticsSampler: Sendable {
         let session = try instance.session(keptIn: &memory.session, Self.settings, until: deadline)
         var answers: [Answer] = []
         for question in questions(session.version.major) {
-            if let kept = memory.answers[question.statement], !Deadline.isPast(kept.until) {
+            if let kept = memory.answers[question.statement], !kept.until.isPast {
                 answers.append(kept.answer)
                 continue
             }
@@ -137,11 +136,11 @@ public final class StatisticsSampler: Sendable {
             guard case .server = error.kind, !session.isBroken else { throw error }
             warning.log("some metrics are missing", [("error", error.description)])
         }
-        return Answer(rows: rows, took: BootClock.now() - began)
+        return Answer(rows: rows, took: began.elapsed)
     }
 
     private static let settings = [
-        "statement_timeout=\(budget.components.seconds)s", "lock_timeout=1s",
+        "statement_timeout=\(budget.wholeSeconds)s", "lock_timeout=1s",
         "default_transaction_read_only=on",
     ]
 }

@@ -14,9 +14,9 @@ final class StatusQuery {
     private var checkedVersion: Files.Stamp?
     private var control: (stamp: Files.Stamp, data: ControlData)?
     private var listed: (stamp: Files.Stamp, timelines: [Timeline])?
-    private var unansweredSince: Int64?
+    private var unansweredSince: Instant?
     /// Until then, a Postgres that has refused a session as starting or stopping is not asked again.
-    private var refusesUntil: Int64 = 0
+    private var refusesUntil = Deadline.zero
     private var last: PostgresReport?
     private var version: String?
     private let settings = SettingsWatch()
@@ -80,7 +80,7 @@ final class StatusQuery {
         defer { if session?.isBorrowed == true { disconnect() } }
         guard let postmaster = postmaster() else { return remember(stopped()) }
         // Postgres forks for each session that it refuses, and its lock file tells when it takes them.
-        if !Deadline.isPast(refusesUntil), PostmasterFile(in: instance.dataDirectory)?.isReady == false {
+        if !refusesUntil.isPast, PostmasterFile(in: instance.dataDirectory)?.isReady == false {
             return remember(closed(postmaster))
         }
         let isOld = session != nil
@@ -112,7 +112,7 @@ final class StatusQuery {
     }
 
     /// Returns a session as the agent's own role, which is kept for the next query.
-    func connected(until deadline: Int64) throws(PostgresError) -> Session {
+    func connected(until deadline: Deadline) throws(PostgresError) -> Session {
         if let session, !session.isBroken { return session }
         let session = try instance.openSession(until: deadline)
         self.session = session
@@ -124,7 +124,7 @@ final class StatusQuery {
     /// Takes over an operation's session, which spares the next query a login.
     func keep(_ session: Session) { self.session = session }
 
-    private static var now: Instant { Instant(nanoseconds: BootClock.now()) }
+    private static var now: Instant { BootClock.now() }
 
     private func remember(_ report: PostgresReport) -> PostgresReport {
         last = report
@@ -226,7 +226,7 @@ final class StatusQuery {
     }
 
     /// Derives the replay state from the startup process's wait event.
-    private func replay(_ session: Session, _ deadline: Int64) throws -> Replay {
+    private func replay(_ session: Session, _ deadline: Deadline) throws -> Replay {
         let question =
             "select wait_event, wait_event_type from pg_stat_activity where backend_type = 'startup'"
         let wait = try session.query(repeated: question, until: deadline).first
@@ -238,7 +238,7 @@ final class StatusQuery {
     private static let waitsForMore: Set<String> = ["RecoveryRetrieveRetryInterval", "RecoveryWalStream"]
     private static let conflicts: Set<String> = ["Lock", "BufferPin"]
 
-    private func standbys(_ session: Session, _ deadline: Int64) throws -> [StandbyProgress] {
+    private func standbys(_ session: Session, _ deadline: Deadline) throws -> [StandbyProgress] {
         let question = """
             select application_name, state, flush_lsn, replay_lsn, extract(epoch from replay_lag)
             from pg_stat_replication order by application_name
@@ -252,7 +252,7 @@ final class StatusQuery {
 
     private func askSettings(
         _ session: Session, of postmaster: Postmaster, _ report: inout PostgresReport, _ facts: Facts,
-        _ deadline: Int64
+        _ deadline: Deadline
     ) throws {
         let occasion = SettingsWatch.Occasion(loaded: facts.settingsLoaded, replay: facts.replayState)
         let required = { [self] in (try? controlData())?.required }
@@ -272,7 +272,7 @@ final class StatusQuery {
         report.unpromotable = found.unmet ?? found.unread ?? pause ?? found.delayed
     }
 
-    private func isPaused(_ postmaster: Postmaster, _ facts: Facts, _ session: Session, _ deadline: Int64)
+    private func isPaused(_ postmaster: Postmaster, _ facts: Facts, _ session: Session, _ deadline: Deadline)
         -> Bool
     {
         let pause = ReplayPause(instance: instance)
@@ -307,7 +307,7 @@ final class StatusQuery {
         }
         let since = unansweredSince ?? BootClock.now()
         unansweredSince = since
-        guard Duration.nanoseconds(BootClock.now() - since) >= Self.timeout else { return nil }
+        guard since.elapsed >= Self.timeout else { return nil }
         if case .server(let state) = error.kind, !state.isOfTheServer, !error.isDamage {
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             return remember(running(roleOnDisk, postmaster, error))

@@ -8,8 +8,8 @@ public final class StorageProbe: Sendable {
     public static let interval = Duration.seconds(1)
 
     public struct Finding: Hashable, Sendable {
-        /// When the newest probe that passed had begun, in `BootClock`'s nanoseconds.
-        public var passedAt: Int64?
+        /// When the newest probe that passed had begun.
+        public var passedAt: Instant?
         /// Why the newest probe did not pass.
         public var error: String?
         public var freeBytes: UInt64?

@@ -19,13 +19,13 @@ public final class WriteProbe: Sendable {
     }
 
     private let instance: PostgresInstance
-    private let publish: @Sendable (Int64?, _ error: String?) -> Void
+    private let publish: @Sendable (Instant?, _ error: String?) -> Void
     /// Wanted while this node is the open primary.
     public let thread: ProbeThread<Void>
 
-    /// - Parameter publish: called on the probe's thread with the `BootClock` time at which a probe that
+    /// - Parameter publish: called on the probe's thread with the time at which a probe that
     ///   passed had begun, or nil when one failed.
-    public init(instance: PostgresInstance, publish: @escaping @Sendable (Int64?, _ error: String?) -> Void)
+    public init(instance: PostgresInstance, publish: @escaping @Sendable (Instant?, _ error: String?) -> Void)
         throws(SystemError)
     {
         self.instance = instance
@@ -52,7 +52,7 @@ public final class WriteProbe: Sendable {
                 session = nil
                 try commit(&session, openingUntil: due)
             }
-            publish(Deadline.isPast(due) ? nil : began, nil)
+            publish(due.isPast ? nil : began, nil)
         } catch {
             session = nil
             Log.info("the write probe failed", [("error", error.description)])
@@ -62,7 +62,7 @@ public final class WriteProbe: Sendable {
 
     /// The commit waits for standbys as clients' commits do, whatever is set for the agent's role or
     /// database.
-    private func commit(_ session: inout Session?, openingUntil due: Int64) throws(PostgresError) {
+    private func commit(_ session: inout Session?, openingUntil due: Deadline) throws(PostgresError) {
         let usable = try instance.session(keptIn: &session, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         _ = try usable.query(

@@ -49,7 +49,7 @@ struct TrialHandshake {
     }
 
     /// Nil when the server refused the login only after the handshake.
-    func refusal(until deadline: Int64) -> PostgresError? {
+    func refusal(until deadline: Deadline) -> PostgresError? {
         let files = TLSFiles(instance)
         let own = instance.replicationTLS(at: files.state?.stage ?? .off)?.memberFile
         let certificate = own ?? (files.state == nil ? files.absent : files.client)

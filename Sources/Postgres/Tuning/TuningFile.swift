@@ -65,11 +65,11 @@ package struct TuningFile {
 struct TuningWatch {
     private static let interval = Duration.seconds(10)
 
-    private var nextLook: Int64 = 0
+    private var nextLook = Instant.zero
     private var warning = ThrottledWarning()
 
     mutating func hasDrifted(_ instance: PostgresInstance) -> Bool {
-        guard Deadline.isPast(nextLook) else { return false }
+        guard nextLook.isPast else { return false }
         do { if try TuningFile(instance: instance).isOutdated() { return true } } catch {
             warning.log("the size of this machine can't be read", [("error", "\(error)")])
         }

@@ -10,7 +10,7 @@ struct MissingFeatures {
     let session: Session
 
     private var name: String { "PostgreSQL \(session.version.major)" }
-    private var deadline: Int64 { Deadline.after(UpgradeSource.queryTimeout) }
+    private var deadline: Deadline { Deadline.after(UpgradeSource.queryTimeout) }
 
     func onThisMember() throws -> [Finding] { try extensions() + settings() + libraries() }
 

@@ -72,7 +72,7 @@ struct ScratchCluster {
         let deadline = Deadline.after(Self.startTimeout)
         while server.wait(until: Deadline.after(.milliseconds(20))) == nil {
             do { return try Session.open(parameters, until: deadline) } catch {
-                if Deadline.isPast(deadline) { throw error }
+                if deadline.isPast { throw error }
             }
         }
         throw failure(of: server, "starting PostgreSQL \(instance.version.major)")
@@ -161,7 +161,7 @@ extension PostgresInstance {
             standardOutput: .capture(limit: 1 << 16), standardError: .capture(limit: 1 << 16),
             deathSignal: SIGKILL)
         let exit = try child.finish(
-            until: limit.map(Deadline.after) ?? .max, stopping: (SIGKILL, .seconds(5)),
+            until: limit.map(Deadline.after) ?? .never, stopping: (SIGKILL, .seconds(5)),
             isWanted: { cancellation?.isCancelled != true })
         if let exit { return (exit.isSuccess, child.captured(.output) + child.captured(.error)) }
         try cancellation?.check(name)

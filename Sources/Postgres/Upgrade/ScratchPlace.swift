@@ -40,7 +40,7 @@ struct ScratchPlace {
         }
         let deadline = Deadline.after(endTimeout)
         for process in try servers() { try ProcessHandle(process)?.signal(SIGQUIT) }
-        while try !servers().isEmpty, !Deadline.isPast(deadline) { Deadline.pause(.milliseconds(20)) }
+        while try !servers().isEmpty, !deadline.isPast { Deadline.pause(.milliseconds(20)) }
         _ = try ProcessTable.killAll(
             inDirectory: directory, uid: OwnUser.uid, until: Deadline.after(endTimeout))
     }

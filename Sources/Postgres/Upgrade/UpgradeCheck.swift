@@ -93,7 +93,7 @@ public struct UpgradeCheck: Sendable {
         let deadline = Deadline.after(.seconds(15))
         while true {
             do { return try UpgradeSource(of: instance) } catch {
-                if Deadline.isPast(deadline) { throw error }
+                if deadline.isPast { throw error }
             }
             Deadline.pause(.milliseconds(500))
         }

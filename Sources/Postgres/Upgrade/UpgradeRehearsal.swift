@@ -16,7 +16,7 @@ struct UpgradeRehearsal {
         if let failure = try new.upgrade(from: old.instance.dataDirectory, of: instance) {
             return report.findings.append(Finding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
         }
-        report.seconds = Double((BootClock.now() - began) / 1_000_000) / 1000
+        report.seconds = Double(began.elapsed.milliseconds) / 1000
     }
 
     /// Leaves out what would reach beyond the copy: tablespaces, subscriptions and passwords.

@@ -96,7 +96,7 @@ struct UpgradeStep {
                     isWanted: { !context.cancellation.isCancelled })
                 return
             } catch {
-                if error.status != lockIsHeld || Deadline.isPast(deadline) { throw error }
+                if error.status != lockIsHeld || deadline.isPast { throw error }
             }
             Deadline.pause(.milliseconds(100))
         }

@@ -13,8 +13,8 @@ struct RetryPace {
 
     private let instance: PostgresInstance
     private var moves: Int?
-    private var failingSince: Int64?
-    private var soundSince: Int64?
+    private var failingSince: Instant?
+    private var soundSince: Instant?
     /// What the file holds, where that is known. The inner nil is the managed value.
     private var written: Int??
     private var warning = ThrottledWarning()
@@ -35,9 +35,9 @@ struct RetryPace {
         } else {
             let since = soundSince ?? now
             soundSince = since
-            if now - since >= Self.leastStream.nanoseconds { failingSince = nil }
+            if now - since >= Self.leastStream { failingSince = nil }
         }
-        let waited = Duration.nanoseconds(now - (failingSince ?? now))
+        let waited = now - (failingSince ?? now)
         let wanted = Self.steps.last { waited >= $0.after }?.seconds
         guard written != .some(wanted) else { return }
         do {

@@ -28,7 +28,7 @@ extension Session {
         }
         received.removeFirst(HopRequest.length)
         stage = .challenged(nonce: nonce)
-        setTimer(BootClock.now() + Limit.connect) { session in
+        setTimer(.after(Limit.connect)) { session in
             session.worker.count(.silent)
             session.end()
         }
@@ -83,7 +83,7 @@ extension Session {
         else { return decline("its Postgres is not the open primary of epoch \(arrival.epoch)") }
         // During a drain the first proxy brings only what may be the cancel of a statement that it holds.
         let mayBeCancel = worker.keeper.isHolding && packet == .encryptionRequest
-        guard BootClock.now() < route.validUntil || mayBeCancel else {
+        guard !route.validUntil.isPast || mayBeCancel else {
             return decline("its Postgres takes no new clients now")
         }
         target = route.target

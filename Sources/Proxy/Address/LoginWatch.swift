@@ -84,7 +84,7 @@ extension Session {
 
 /// Bounds the log lines about failed logins, so that one busy address hides no other.
 struct FailedLogins {
-    static let window: Int64 = 10_000_000_000
+    static let window = Duration.seconds(10)
     static let linesPerAddress = 10
     static let mostAddresses = 50
 

@@ -75,7 +75,7 @@ final class CancelHandler: @unchecked Sendable {
             guard let control else { return }
             control.ask(question) { [self] answer in
                 if answer == .copied { return worker.replicated(true) }
-                loop.at(BootClock.now() + Limit.retry) { worker.replicated(false) }
+                loop.after(Limit.retry) { worker.replicated(false) }
             }
         }
     }
@@ -83,10 +83,12 @@ final class CancelHandler: @unchecked Sendable {
     // MARK: On the main loop
 
     /// Asks until the agent answers; `answered` gets nil when it has not by the deadline.
-    func ask(_ question: ProxyQuestion, until deadline: Int64, _ answered: @escaping (ProxyAnswer?) -> Void) {
+    func ask(
+        _ question: ProxyQuestion, until deadline: Deadline, _ answered: @escaping (ProxyAnswer?) -> Void
+    ) {
         control?.ask(question) { [self] answer in
-            if answer != nil || BootClock.now() >= deadline { return answered(answer) }
-            loop.at(BootClock.now() + Limit.retry) { [self] in ask(question, until: deadline, answered) }
+            if answer != nil || deadline.isPast { return answered(answer) }
+            loop.after(Limit.retry) { [self] in ask(question, until: deadline, answered) }
         }
     }
 

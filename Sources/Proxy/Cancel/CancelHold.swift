@@ -10,9 +10,9 @@ struct CancelHold: Equatable {
     var underWay = 0
     /// This is set when a signal has been sent. The hold ends with the first reply that is read after this
     /// time, because any commit that the signal reached is over by then.
-    var believedFrom: Int64 = .max
+    var believedFrom = Instant.never
     /// When the currently held reply was read.
-    var readAt: Int64 = 0
+    var readAt = Instant.zero
 
     var isOver: Bool { underWay == 0 && readAt > believedFrom }
 }
@@ -55,7 +55,7 @@ extension Session {
     func cancelWithdrawn() {
         cancelHold?.underWay -= 1
         // No cancel was delivered, so the next reply ends the hold.
-        if cancelHold?.underWay == 0, cancelHold?.believedFrom == .max { cancelHold?.believedFrom = 0 }
+        if cancelHold?.underWay == 0, cancelHold?.believedFrom == .never { cancelHold?.believedFrom = .zero }
     }
 
     var mustHoldReplies: Bool { cancelHold != nil || !holds.isEmpty }
@@ -72,7 +72,7 @@ extension Session {
     }
 
     func cutUnlessReplicated() {
-        setTimer(BootClock.now() + Limit.replication) { session in
+        setTimer(.after(Limit.replication)) { session in
             session.worker.notReplicated()
             session.worker.counters.cut.add(1, ordering: .relaxed)
             session.end()

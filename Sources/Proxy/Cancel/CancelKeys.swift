@@ -94,12 +94,12 @@ extension Session {
 extension Worker {
     /// - Parameter done: called once, and never before this returns.
     func lookUp(
-        _ key: [UInt8], at peer: SocketAddress, within time: Int64, _ done: @escaping ([UInt8]?) -> Void
+        _ key: [UInt8], at peer: SocketAddress, within time: Duration, _ done: @escaping ([UInt8]?) -> Void
     ) {
         let (loop, deadline) = (loop, BootClock.now() + time)
         let packet = CancelRequest.packet(key: key, code: CancelRequest.lookupCode)
         guard let fd = try? Sockets.connect(to: peer) else {
-            loop.at(0) { done(nil) }
+            loop.at(.zero) { done(nil) }
             return
         }
         let finish = { (answer: [UInt8]?) in

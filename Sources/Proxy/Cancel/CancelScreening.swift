@@ -27,17 +27,17 @@ final class UnreadConnections: Sendable {
 /// Waits until no proxy has `UnreadConnections`. It stops when it is released. Used on its worker's thread.
 final class CancelScreening {
     private unowned let worker: Worker
-    private let deadline: Int64
+    private let deadline: Deadline
     private let done: (_ isClear: Bool) -> Void
     private var left: Int
     private var isClear = true
 
     /// - Parameter done: called once, and never before this returns.
-    init(on worker: Worker, within time: Int64, _ done: @escaping (_ isClear: Bool) -> Void) {
+    init(on worker: Worker, within time: Duration, _ done: @escaping (_ isClear: Bool) -> Void) {
         let peers = worker.keeper.peerProxies
         (self.worker, self.done, deadline, left) = (worker, done, BootClock.now() + time, peers.count + 1)
         for peer in peers { ask(peer) }
-        worker.loop.at(0) { [weak self] in self?.ask(nil) }
+        worker.loop.at(.zero) { [weak self] in self?.ask(nil) }
     }
 
     /// - Parameter peer: nil for this proxy.
@@ -49,8 +49,8 @@ final class CancelScreening {
     }
 
     private func take(hasUnread: Bool, from peer: SocketAddress?) {
-        if hasUnread, BootClock.now() < deadline {
-            worker.loop.at(BootClock.now() + Limit.keeperStep) { [weak self] in self?.ask(peer) }
+        if hasUnread, !deadline.isPast {
+            worker.loop.after(Limit.keeperStep) { [weak self] in self?.ask(peer) }
             return
         }
         (left, isClear) = (left - 1, isClear && !hasUnread)

@@ -61,7 +61,7 @@ extension Session {
         else { return signalLost() }
         stage = .signalling
         let limit = target.isStandby ? Limit.connect : Limit.startup
-        setTimer(BootClock.now() + limit) { $0.signalLost() }
+        setTimer(.after(limit)) { $0.signalLost() }
         wantServer(.read)
     }
 

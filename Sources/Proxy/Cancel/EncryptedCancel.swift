@@ -49,10 +49,10 @@ final class EncryptedCancel: @unchecked Sendable {
     func end(whenClosed fd: Int32?) {
         guard let fd, fd >= 0 else { return end(.unknown) }
         Sockets.shutdownWriting(fd)
-        cancelHandler.loop.post { [self] in drain(fd, until: BootClock.now() + Limit.cancel) }
+        cancelHandler.loop.post { [self] in drain(fd, until: .after(Limit.cancel)) }
     }
 
-    private func drain(_ fd: Int32, until deadline: Int64) {
+    private func drain(_ fd: Int32, until deadline: Deadline) {
         cancelHandler.loop.once(fd, .read, until: deadline) { [self] isReady in
             if isReady, Sockets.take(from: fd) != nil { return drain(fd, until: deadline) }
             close(fd)

@@ -16,9 +16,9 @@ struct FirstPacketGate {
     var isAsking = false
     /// The newest answer to whether commits are stalled, and until when it counts.
     var isStalled = false
-    var knownUntil: Int64 = 0
+    var knownUntil = Deadline.zero
     /// Set while the packet waits for a primary to be named.
-    var giveUpAt: Int64?
+    var giveUpAt: Deadline?
 }
 
 extension Session {
@@ -38,7 +38,7 @@ extension Session {
         let primary = current ?? target
         if primary.isStandby { return decideAtStandby(isKnownStandby: current != nil) }
         let finding = gate.tls.finding
-        let isKnown = BootClock.now() < gate.knownUntil
+        let isKnown = !gate.knownUntil.isPast
         if finding >= .possibleCancel || finding == .likelyLogin && isKnown && gate.isStalled {
             let cancel = EncryptedCancel(session: id, worker: worker, primary: primary, finding: finding)
             self.gate?.step = .preparing(cancel)
@@ -132,8 +132,8 @@ extension Session {
     }
 
     /// A timer beside the session's own, which a held reply may need. It does nothing once the gate is gone.
-    private func afterDelay(_ delay: Int64, _ expired: @escaping (Session) -> Void) {
-        worker.loop.at(BootClock.now() + delay) { [weak self] in
+    private func afterDelay(_ delay: Duration, _ expired: @escaping (Session) -> Void) {
+        worker.loop.after(delay) { [weak self] in
             if let self, gate != nil { expired(self) }
         }
     }

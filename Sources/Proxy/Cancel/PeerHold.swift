@@ -113,7 +113,7 @@ extension CancelHandler {
         hold.begin { [self] in
             // If the write fails, the read below finds the connection closed.
             _ = try? Sockets.write(fd, [HoldRequest.holding])
-            loop.once(fd, .read, until: BootClock.now() + Limit.hold) { [self] isReady in
+            loop.once(fd, .read, until: .after(Limit.hold)) { [self] isReady in
                 let byte = isReady ? Sockets.take(from: fd)?.first : nil
                 close(fd)
                 servedHolds -= 1
@@ -125,7 +125,7 @@ extension CancelHandler {
 
 extension EventLoop {
     /// Calls `done` once: with true when `fd` is ready, with false at the deadline or if it can't be watched.
-    func once(_ fd: Int32, _ interest: Interest, until deadline: Int64, _ done: @escaping (Bool) -> Void) {
+    func once(_ fd: Int32, _ interest: Interest, until deadline: Deadline, _ done: @escaping (Bool) -> Void) {
         let timer = at(deadline) { [unowned self] in
             unwatch(fd)
             done(false)
@@ -138,7 +138,7 @@ extension EventLoop {
             }
         } catch {
             cancel(timer)
-            at(0) { done(false) }
+            at(.zero) { done(false) }
         }
     }
 }

@@ -37,7 +37,7 @@ final class ReplyHold {
     func end(_ outcome: Outcome) {
         guard outcome == .signalled else { return release(touchedPorts: outcome == .login ? [] : nil) }
         let question = ProxyQuestion(epoch: primary.epoch, .touched(since: mark))
-        cancelHandler.ask(question, until: BootClock.now() + Limit.cancel) { [self] answer in
+        cancelHandler.ask(question, until: .after(Limit.cancel)) { [self] answer in
             guard case .touched(let ports) = answer else { return release(touchedPorts: nil) }
             release(touchedPorts: ports)
         }

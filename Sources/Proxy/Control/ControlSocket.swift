@@ -34,7 +34,7 @@ final class ControlSocket {
     private var questions: [UInt64: (ProxyAnswer?) -> Void] = [:]
     /// The number starts from the clock, so that an answer to the program before a re-exec is not mistaken
     /// for one to this program.
-    private var lastQuestion = UInt64(BootClock.now())
+    private var lastQuestion = UInt64(BootClock.now().nanoseconds)
 
     /// - Parameter upgradeState: the descriptors and directives of the program before a re-exec.
     init(
@@ -79,7 +79,7 @@ final class ControlSocket {
         lastQuestion += 1
         let id = lastQuestion
         questions[id] = answered
-        loop.at(BootClock.now() + Limit.answer) { [weak self] in self?.questions.removeValue(forKey: id)?(nil)
+        loop.after(Limit.answer) { [weak self] in self?.questions.removeValue(forKey: id)?(nil)
         }
         send(.ask(id: id, question), to: agent)
     }

@@ -161,6 +161,9 @@ struct Fields {
     }
 
     subscript(key: String) -> String? { values[key] }
+    func instant(_ key: String) -> Instant? { number(key).map(Instant.init(nanoseconds:)) }
+    func duration(_ key: String) -> Duration? { instant(key).map { $0 - Instant.zero } }
+
     func number<Number: FixedWidthInteger>(_ key: String) -> Number? { values[key].flatMap { Number($0) } }
 }
 
@@ -168,8 +171,8 @@ extension ProxyRoute {
     fileprivate init?(fields: Fields) {
         guard let epoch: UInt64 = fields.number("epoch"), let host = fields["host"],
             let port: UInt16 = fields.number("port"), let address = SocketAddress(host: host, port: port),
-            let validUntil: Int64 = fields.number("valid_until"), validUntil >= 0,
-            let cutAfter: Int64 = fields.number("cut_after"), cutAfter >= 0
+            let validUntil = fields.instant("valid_until"), validUntil >= .zero,
+            let cutAfter = fields.duration("cut_after"), cutAfter >= .zero
         else { return nil }
         let target = ProxyTarget(epoch: epoch, address: address)
         self.init(target: target, validUntil: validUntil, cutAfter: cutAfter)
@@ -183,7 +186,8 @@ extension ProxyRoute {
 
     fileprivate var text: String {
         let address = "host=\(target.address.host) port=\(target.address.port ?? 0)"
-        var text = "epoch=\(target.epoch) \(address) valid_until=\(validUntil) cut_after=\(cutAfter)"
+        var text = "epoch=\(target.epoch) \(address) valid_until=\(validUntil.nanoseconds)"
+        text += " cut_after=\(cutAfter.nanoseconds)"
         if let clusterID { text += " cluster_id=\(clusterID)" }
         if let member { text += " member=\(member)" }
         if let proxy { text += " proxy=\(proxy)" }

@@ -5,10 +5,10 @@ public import Platform
 public final class ProxyCall {
     private let loop: EventLoop
     private let fd: Int32
-    private let deadline: Int64
+    private let deadline: Deadline
 
     /// - Returns: nil when no proxy listens.
-    public init?(in runtimeDirectory: String, on loop: EventLoop, until deadline: Int64) {
+    public init?(in runtimeDirectory: String, on loop: EventLoop, until deadline: Deadline) {
         let path = ProxyServer.socketPath(runtimeDirectory)
         guard let fd = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
         (self.loop, self.fd, self.deadline) = (loop, fd, deadline)

@@ -7,7 +7,7 @@ public import Platform
 /// No method waits. Only the newest directive is kept; it is sent again after every reconnection, since a
 /// restarted proxy knows nothing. All methods MUST be called on the loop's thread.
 public final class ProxyClient {
-    private static let reconnectAfter: Int64 = 200_000_000
+    private static let reconnectAfter = Duration.milliseconds(200)
     /// Questions for the state that may wait for their answer.
     private static let questionLimit = 16
     /// Answers that may wait for room.
@@ -117,7 +117,7 @@ public final class ProxyClient {
         close()
         tell(.lost(why))
         guard !isStopped, timer == nil else { return }
-        timer = loop.at(BootClock.now() + Self.reconnectAfter) { [unowned self] in
+        timer = loop.after(Self.reconnectAfter) { [unowned self] in
             timer = nil
             connect()
         }

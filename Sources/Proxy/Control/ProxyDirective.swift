@@ -20,10 +20,10 @@ public struct ProxyTarget: Hashable, Sendable {
 /// Where sessions go, and for how long that may be believed without hearing from the agent again.
 public struct ProxyRoute: Hashable, Sendable {
     public let target: ProxyTarget
-    /// Time of `BootClock` until which new sessions may be opened to the target.
-    public let validUntil: Int64
-    /// How long after `validUntil` established sessions are left alone, in nanoseconds.
-    public let cutAfter: Int64
+    /// Until when new sessions may be opened to the target.
+    public let validUntil: Deadline
+    /// How long after `validUntil` established sessions are left alone.
+    public let cutAfter: Duration
     /// Epochs are comparable within one cluster only, and another one may have the same name.
     public var clusterID: String?
     /// Standbys log in as this role, and never through a proxy.
@@ -45,17 +45,14 @@ public struct ProxyRoute: Hashable, Sendable {
     /// That member's proxy; nil when it is this one or is turned off.
     public var proxy: SocketAddress?
 
-    public init(target: ProxyTarget, validUntil: Int64, cutAfter: Int64) {
+    public init(target: ProxyTarget, validUntil: Deadline, cutAfter: Duration) {
         self.target = target
         self.validUntil = validUntil
         self.cutAfter = cutAfter
     }
 
     /// When established sessions are cut unless the route is renewed.
-    public var cutAt: Int64 {
-        let (sum, overflow) = validUntil.addingReportingOverflow(cutAfter)
-        return overflow ? .max : sum
-    }
+    public var cutAt: Instant { validUntil + cutAfter }
 }
 
 /// What a port of the proxy is for. Each purpose has a port, workers and directives of its own.
@@ -85,7 +82,7 @@ public enum ProxyDirective: Hashable, Sendable {
     /// a route outlasts its heartbeat by one, and no less than TCP needs to get over a few lost packets.
     var serverSilenceSeconds: Int32 {
         guard case .route(let route) = self else { return Limit.keepaliveSeconds }
-        return 3 * Int32(min(max(route.cutAfter / 1_000_000_000, 5), 60))
+        return 3 * Int32(min(max(route.cutAfter.wholeSeconds, 5), 60))
     }
 
     /// All servers that the directive names.
@@ -95,12 +92,12 @@ public enum ProxyDirective: Hashable, Sendable {
     }
 
     /// Where a session that is opened at `now` goes; nil when it has to wait.
-    func target(forNewSessionsAt now: Int64) -> ProxyTarget? {
+    func target(forNewSessionsAt now: Instant) -> ProxyTarget? {
         if case .route(let route) = self, now < route.validUntil { route.target } else { nil }
     }
 
     /// Why a client is kept waiting at `now`.
-    func holdReason(at now: Int64) -> String {
+    func holdReason(at now: Instant) -> String {
         switch self {
         case .hold(let reason): reason
         case .route(let route) where now >= route.validUntil:

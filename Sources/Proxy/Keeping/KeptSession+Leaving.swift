@@ -16,9 +16,9 @@ final class Move {
     var reading: ImageReading?
     var collector = FrameCollector()
 
-    var giveUpAt: Int64 = .max
+    var giveUpAt = Deadline.never
     /// The earliest time for the next attempt; 0 before the first.
-    var retryAt: Int64 = 0
+    var retryAt = Instant.zero
     /// The primary whose agent has agreed.
     var epoch: UInt64 = 0
     var verifier: Verifier?

@@ -31,13 +31,13 @@ final class SessionKeeper {
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
     /// A server for whose certificate the proxy has no key is not tried again for a while.
-    private var foreign: (target: ProxyTarget?, until: Int64)?
+    private var foreign: (target: ProxyTarget?, until: Deadline)?
     /// By database. They are read anew for each survey.
     var catalogs: [[UInt8]: DatabaseCode] = [:]
     /// Forgets what a survey has read if no switchover follows.
     private var expiry: TimerID?
     /// The primary that is about to stop, and when that was last said.
-    private var hold: (epoch: UInt64, at: Int64)?
+    private var hold: (epoch: UInt64, at: Instant)?
     private var barrier: Barrier?
     /// While this is set, no held statement of a TLS session goes to a server.
     private(set) var screening: CancelScreening?
@@ -54,7 +54,7 @@ final class SessionKeeper {
     var isHolding: Bool { hold != nil }
     var isAtRest: Bool { hold == nil && barrier == nil && orders.isEmpty }
     /// When a session that begins to wait now is given up.
-    var nextDeadline: Int64 { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
+    var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
     private var kept: [KeptSession] { worker.sessions.values.compactMap(\.kept) }
 
     // MARK: New sessions
@@ -72,7 +72,7 @@ final class SessionKeeper {
 
     func endsTLS(of session: Session) -> Bool {
         guard keeps(session), !session.passesTLS, let client = session.peer else { return false }
-        if let foreign, foreign.target == session.target, BootClock.now() < foreign.until { return false }
+        if let foreign, foreign.target == session.target, !foreign.until.isPast { return false }
         return tlsPolicy?.passes(client) == false
     }
 
@@ -105,7 +105,7 @@ final class SessionKeeper {
         return tlsPolicy?.passes(client) == false
     }
 
-    private func screen(within time: Int64, then next: @escaping (_ isClear: Bool) -> Void = { _ in }) {
+    private func screen(within time: Duration, then next: @escaping (_ isClear: Bool) -> Void = { _ in }) {
         screening = nil
         guard kept.contains(where: \.needsScreening) else { return }
         screening = CancelScreening(on: worker, within: time) { [unowned self] isClear in
@@ -115,7 +115,7 @@ final class SessionKeeper {
         }
     }
 
-    private func excuse(within time: Int64) {
+    private func excuse(within time: Duration) {
         isExcusing = true
         worker.admitWaiting()
         for session in kept where session.phase == .held && !session.needsScreening {
@@ -155,7 +155,7 @@ final class SessionKeeper {
         forgetImages()
         for session in kept where session.phase == .relaying { session.moving() }
         if let expiry { worker.loop.cancel(expiry) }
-        expiry = worker.loop.at(BootClock.now() + Limit.imageAge) { [unowned self] in
+        expiry = worker.loop.after(Limit.imageAge) { [unowned self] in
             if hold == nil { forgetImages() }
         }
     }
@@ -192,7 +192,7 @@ final class SessionKeeper {
 
     func wake() {
         guard timer == nil else { return }
-        timer = worker.loop.at(BootClock.now() + Limit.keeperStep) { [unowned self] in
+        timer = worker.loop.after(Limit.keeperStep) { [unowned self] in
             timer = nil
             step()
         }
@@ -257,7 +257,7 @@ final class SessionKeeper {
             } else if now >= move.giveUpAt {
                 session.giveUp(.timeout)
             } else if let target, session.phase == .detached, now >= move.retryAt, !bars(session.session) {
-                if move.retryAt == 0 { move.giveUpAt = nextDeadline }
+                if move.retryAt == .zero { move.giveUpAt = nextDeadline }
                 guard isAwaited(session) || room > 0 else { continue }
                 room -= 1
                 session.resume(at: target)
@@ -305,7 +305,7 @@ final class SessionKeeper {
     private func ask(_ question: ProxyQuestion, _ answered: @escaping (ProxyAnswer?) -> Void) {
         let (worker, callback) = (worker, Callback(answered: answered))
         worker.cancelHandler.loop.post {
-            worker.cancelHandler.ask(question, until: BootClock.now() + Limit.cancel) { answer in
+            worker.cancelHandler.ask(question, until: .after(Limit.cancel)) { answer in
                 worker.loop.post { callback.answered(answer) }
             }
         }

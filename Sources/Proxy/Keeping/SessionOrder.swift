@@ -86,24 +86,24 @@ public struct SessionOrder: Equatable, Sendable {
     /// Of the primary that gives the order.
     public let epoch: UInt64
     public let step: Step
-    /// The answer comes after this many nanoseconds at the latest.
-    public let timeout: Int64
+    /// The answer comes after this time at the latest.
+    public let timeout: Duration
 
-    public init(epoch: UInt64, _ step: Step, timeout: Int64) {
-        (self.epoch, self.step, self.timeout) = (epoch, step, min(max(timeout, 0), Limit.imageAge))
+    public init(epoch: UInt64, _ step: Step, timeout: Duration) {
+        (self.epoch, self.step, self.timeout) = (epoch, step, timeout.clamped(to: .zero...Limit.imageAge))
     }
 
     public init?(_ text: String) {
         let fields = Fields(text)
         let steps = [Step.survey, .hold, .excuse, .seal(groups: fields.number("groups") ?? 0)]
-        guard let epoch: UInt64 = fields.number("epoch"), let timeout: Int64 = fields.number("timeout"),
+        guard let epoch: UInt64 = fields.number("epoch"), let timeout = fields.duration("timeout"),
             let step = steps.first(where: { $0.word == fields["step"] })
         else { return nil }
         self.init(epoch: epoch, step, timeout: timeout)
     }
 
     public var text: String {
-        let text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout)"
+        let text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout.nanoseconds)"
         if case .seal(let groups) = step { return text + " groups=\(groups)" }
         return text
     }

@@ -1,18 +1,19 @@
+internal import Platform
 internal import Synchronization
 
-/// Every bound of the proxy that is not an option of the program. Times in nanoseconds.
+/// Every bound of the proxy that is not an option of the program.
 enum Limit {
     /// A client has this long to send its startup packet; Postgres gives the same (authentication_timeout).
-    static let startup: Int64 = 60_000_000_000
+    static let startup = Duration.seconds(60)
     /// The timeout for connecting, for the answer to a request for encryption, and for a standby to take a
     /// cancel.
-    static let connect: Int64 = 3_000_000_000
+    static let connect = Duration.seconds(3)
     /// The time between attempts while the primary is named but does not accept connections.
-    static let retry: Int64 = 50_000_000
+    static let retry = Duration.milliseconds(50)
     /// How long a refused client may take to finish asking for encryption.
-    static let refusing: Int64 = 5_000_000_000
+    static let refusing = Duration.seconds(5)
     /// How long a client may take to close after it was refused or its server has closed.
-    static let leaving: Int64 = 2_000_000_000
+    static let leaving = Duration.seconds(2)
     /// What a client may send before it is connected; more stays in the kernel.
     static let handshakeBytes = 16 * 1024
     /// How many clients of one worker may have sent only a part of their first packet.
@@ -22,48 +23,48 @@ enum Limit {
     /// This many bytes in one direction without any in the other are a bulk stream, such as a COPY or a dump.
     static let bulkBytes = 4 << 20
     /// How long a bulk stream is left to gather when it was read dry; also the most that its end is late.
-    static let rest: Int64 = 500_000
+    static let rest = Duration.microseconds(500)
     /// What Postgres and libpq send at a time when they have much to say.
     static let bulkPieceBytes = 8192
     /// Connections taken in a row before others get their turn.
     static let acceptBatch = 64
     /// A pause of accepting when descriptors run out.
-    static let acceptPause: Int64 = 100_000_000
+    static let acceptPause = Duration.milliseconds(100)
     /// The time between attempts to make the unix socket for clients.
-    static let socketRetry: Int64 = 5_000_000_000
+    static let socketRetry = Duration.seconds(5)
     /// The times of a re-exec: for the new program to say whether it can take over, for all attempts, and
     /// between two attempts.
-    static let reexecQuestion: Int64 = 5_000_000_000
-    static let reexec: Int64 = 60_000_000_000
-    static let reexecRetry: Int64 = 500_000_000
+    static let reexecQuestion = Duration.seconds(5)
+    static let reexec = Duration.seconds(60)
+    static let reexecRetry = Duration.milliseconds(500)
     /// Before a re-exec new clients wait this long in the kernel's queue, so that connecting sessions reach
     /// their server.
-    static let settling: Int64 = 50_000_000
+    static let settling = Duration.milliseconds(50)
     /// The pause after a re-exec that was given up.
-    static let reexecPause: Int64 = 600_000_000_000
+    static let reexecPause = Duration.seconds(600)
     /// Descriptors kept for everything that is not a session.
     static let spareDescriptors = 64
     /// A client whose machine is gone is noticed after about this many seconds.
     static let keepaliveSeconds: Int32 = 30
     /// How often sessions are checked for machines that do not answer.
-    static let sweep: Int64 = 5_000_000_000
+    static let sweep = Duration.seconds(5)
     /// The timeout of a question to the agent, after which it may be asked again.
-    static let answer: Int64 = 1_000_000_000
+    static let answer = Duration.seconds(1)
     /// Questions that may wait for their answer at a time.
     static let questions = 1000
     /// A cancel whose target session cannot be found is dropped after this time.
-    static let cancel: Int64 = 5_000_000_000
+    static let cancel = Duration.seconds(5)
     /// A reply that is held after a cancel must be replicated within this time, or the session is cut.
-    static let replication: Int64 = 5_000_000_000
+    static let replication = Duration.seconds(5)
     /// How long after a cancel a commit may still be affected by it. A commit that takes longer is on a hung
     /// disk.
-    static let cancelHold: Int64 = 10_000_000_000
+    static let cancelHold = Duration.seconds(10)
     /// How long an answer to whether commits are stalled counts for the first packet inside TLS.
-    static let stallAnswer: Int64 = 50_000_000
+    static let stallAnswer = Duration.milliseconds(50)
     /// From the server's first answer inside TLS to the second, which proves a login.
-    static let secondAnswer: Int64 = 100_000_000
+    static let secondAnswer = Duration.milliseconds(100)
     /// A hold that another proxy asked for: more than it takes to prepare, deliver and await a cancel.
-    static let hold: Int64 = 4 * cancel
+    static let hold = cancel * 4
     static let servedHolds = 256
     /// Connections to the control socket; agents, and people who ask for the state.
     static let controlConnections = 16
@@ -84,24 +85,24 @@ enum Limit {
     static let sqlWork = 4 << 20
     /// How long held statements wait for TLS connections that may carry a cancel, and for another proxy to
     /// say whether it has any.
-    static let screening: Int64 = 3_000_000_000
-    static let screeningAnswer: Int64 = 200_000_000
+    static let screening = Duration.seconds(3)
+    static let screeningAnswer = Duration.milliseconds(200)
     /// What a server may answer while a session is read or restored.
     static let imageBytes = 16 << 20
     /// How long the images of a survey wait for their switchover.
-    static let imageAge: Int64 = 60_000_000_000
+    static let imageAge = Duration.seconds(60)
     /// The sessions of one worker that are read, or restored, at a time while no client waits for them.
     static let readings = 2
     static let resumptions = 1
     /// How long a client may take to ask for `lastval()`, and how often it may under one hold.
-    static let sequenceRead: Int64 = 50_000_000
+    static let sequenceRead = Duration.milliseconds(50)
     static let sequenceReads = 3
     /// A session waits at least this long for the next primary, whatever the hold time is.
-    static let shortestMove: Int64 = 10_000_000_000
+    static let shortestMove = Duration.seconds(10)
     /// The pace at which a worker looks after sessions that move.
-    static let keeperStep: Int64 = 4_000_000
+    static let keeperStep = Duration.milliseconds(4)
     /// How long TLS passes through untried after a server has shown a certificate whose key the proxy lacks.
-    static let foreignCertificate: Int64 = 5_000_000_000
+    static let foreignCertificate = Duration.seconds(5)
 }
 
 /// Counts of the whole process, read by `state`.
@@ -111,7 +112,7 @@ final class Counters: Sendable {
     let accepted = Atomic<UInt64>(0)
     let cut = Atomic<UInt64>(0)
     /// When an agent was last connected; the largest value while one is.
-    let agentSeenAt = Atomic<Int64>(0)
+    let agentSeenAt = Atomic(Instant.zero)
     let moved = Atomic<UInt64>(0)
     let ended = Mutex<[SessionObstacle: UInt64]>([:])
     let refused = Mutex<[RefusalKind: UInt64]>([:])

@@ -12,8 +12,8 @@ public struct ProxyOptions: Equatable, Sendable {
     public var poolerPort: UInt16?
     /// The pooler is told where each client comes from, by the PROXY protocol.
     public var introducesClients = false
-    /// How long a client waits for a primary before it is turned away, in nanoseconds.
-    public var holdTime: Int64 = 20_000_000_000
+    /// How long a client waits for a primary before it is turned away.
+    public var holdTime = Duration.seconds(20)
     /// How many clients may wait at a time.
     public var holdLimit = 1000
     /// The number of worker threads for the write port.
@@ -81,8 +81,8 @@ public struct ProxyOptions: Equatable, Sendable {
             }
             introducesClients = value == "on"
         case "--hold-time" where value.hasSuffix("ms"):
-            holdTime = Int64(try Self.number(flag, String(value.dropLast(2)), 0...3_600_000)) * 1_000_000
-        case "--hold-time": holdTime = Int64(try Self.number(flag, value, 0...3600)) * 1_000_000_000
+            holdTime = .milliseconds(try Self.number(flag, String(value.dropLast(2)), 0...3_600_000))
+        case "--hold-time": holdTime = .seconds(try Self.number(flag, value, 0...3600))
         case "--hold-limit": holdLimit = try Self.number(flag, value, 0...100_000)
         case "--threads": threads = try Self.number(flag, value, 1...16)
         default: throw UsageError(description: "\(flag): unknown option")

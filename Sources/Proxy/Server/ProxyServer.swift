@@ -95,7 +95,7 @@ public final class ProxyServer {
             try watch(group.listener, .socket)
         } catch {
             socketWarning.log("there is no unix socket for clients yet", [("error", "\(error)")])
-            loop.at(BootClock.now() + Limit.socketRetry) { [weak self] in self?.openSocket() }
+            loop.after(Limit.socketRetry) { [weak self] in self?.openSocket() }
         }
     }
 
@@ -204,7 +204,7 @@ public final class ProxyServer {
         if isPaused { return }
         isPaused = true
         watchListeners()
-        loop.at(BootClock.now() + Limit.acceptPause) { [weak self] in
+        loop.after(Limit.acceptPause) { [weak self] in
             self?.isPaused = false
             self?.watchListeners()
         }
@@ -229,7 +229,7 @@ extension ProxyServer {
         let served = served
         isPacking = true
         watchListeners()
-        loop.at(BootClock.now() + Limit.settling) { [self] in
+        loop.after(Limit.settling) { [self] in
             FanIn<Bool>.run(served.count, on: loop, { served[$0].worker.askWhetherPackable($1) }) {
                 [self] in
                 if $0.allSatisfy(\.self) { return packAll(served, done) }
@@ -263,7 +263,7 @@ extension ProxyServer {
     /// Resumes sessions that are counted already. Held sessions keep their order.
     func unpack(_ upgradeState: UpgradeState) {
         let sessions = upgradeState.sessions.sorted {
-            ($0.record.holdUntil ?? 0) < ($1.record.holdUntil ?? 0)
+            ($0.record.holdUntil ?? .zero) < ($1.record.holdUntil ?? .zero)
         }
         for (entrance, own) in Dictionary(grouping: sessions, by: \.entrance) {
             let workers = listenerGroups[entrance]?.workers.map(\.worker) ?? []
@@ -297,7 +297,7 @@ extension ProxyServer: ControlSocketDelegate {
     }
 
     func take(hasAgent: Bool) {
-        counters.agentSeenAt.store(hasAgent ? .max : BootClock.now(), ordering: .relaxed)
+        counters.agentSeenAt.store(hasAgent ? .never : BootClock.now(), ordering: .relaxed)
     }
 
     func take(_ settings: HopSettings?) {
@@ -327,7 +327,7 @@ extension ProxyServer: ControlSocketDelegate {
             state.host = route.target.address.host
             state.port = route.target.address.port
             // Rounded up: 0 only when no new session goes there any more.
-            state.validForMilliseconds = max(0, (route.validUntil - now + 999_999) / 1_000_000)
+            state.validForMilliseconds = max(0, (route.validUntil - now + .nanoseconds(999_999)).milliseconds)
         }
         if directive.target(forNewSessionsAt: now) == nil { state.holdReason = directive.holdReason(at: now) }
         if case .route(let route) = listenerGroups[.port(.reads)]?.directive, now < route.validUntil,

@@ -32,7 +32,7 @@ final class Worker: @unchecked Sendable {
     private var obstacle = ""
     /// The primary is named but refuses or does not answer: one session at a time tries, the rest wait.
     private(set) var isFailing = false
-    private var failingSince: Int64 = 0
+    private var failingSince = Instant.zero
     private(set) var sessions: [UInt64: Session] = [:]
     private var nextID: UInt64 = 0
     /// Held sessions in the order of their coming; some may have ended since.
@@ -179,7 +179,7 @@ final class Worker: @unchecked Sendable {
 
     private func cutIfOverdue() {
         guard case .route(let route) = directive else { return }
-        if BootClock.now() < route.cutAt { return armCut() }
+        if !route.cutAt.isPast { return armCut() }
         let why = "the agent has not confirmed the primary of epoch \(route.target.epoch) in time"
         apply(.hold(reason: why))
     }
@@ -187,7 +187,7 @@ final class Worker: @unchecked Sendable {
     /// Ends the sessions one of whose machines is gone, while there are sessions.
     private func armSweep() {
         guard sweepTimer == nil, !sessions.isEmpty else { return }
-        sweepTimer = loop.at(BootClock.now() + Limit.sweep) { [unowned self] in
+        sweepTimer = loop.after(Limit.sweep) { [unowned self] in
             sweepTimer = nil
             for session in Array(sessions.values) where session.isUnanswered {
                 counters.cut.add(1, ordering: .relaxed)
@@ -237,7 +237,7 @@ final class Worker: @unchecked Sendable {
         // In a switchover the proxies learn of the new primary a moment apart.
         let now = BootClock.now()
         if !isFailing { failingSince = now }
-        if now - failingSince >= 500_000_000 {
+        if now - failingSince >= .milliseconds(500) {
             connectWarning.log("a server cannot be reached", [("error", error)])
         }
         (isFailing, obstacle) = (true, error)
@@ -252,7 +252,7 @@ final class Worker: @unchecked Sendable {
 
     private func armRetry() {
         guard retryTimer == nil else { return }
-        retryTimer = loop.at(BootClock.now() + Limit.retry) { [unowned self] in
+        retryTimer = loop.after(Limit.retry) { [unowned self] in
             retryTimer = nil
             probe()
         }
@@ -428,7 +428,7 @@ final class Worker: @unchecked Sendable {
 
     func loginFailed(from host: String, _ fields: Log.Fields) {
         if failedLogins.isEmpty {
-            loop.at(BootClock.now() + FailedLogins.window) { [unowned self] in
+            loop.after(FailedLogins.window) { [unowned self] in
                 for (client, count) in failedLogins.endWindow() {
                     Log.warning("more logins failed", [("client", client), ("count", "\(count)")])
                 }

@@ -9,7 +9,7 @@ extension Session {
         acceptArrival()
         worker.refused(refusal)
         stage = .refusing(refusal)
-        setTimer(BootClock.now() + Limit.refusing) { $0.end() }
+        setTimer(.after(Limit.refusing)) { $0.end() }
         answer(refusal)
     }
 
@@ -43,7 +43,7 @@ extension Session {
         closeServer()
         received = []
         stage = .leaving
-        setTimer(BootClock.now() + Limit.leaving) { $0.end() }
+        setTimer(.after(Limit.leaving)) { $0.end() }
         wantClient(.read)
     }
 

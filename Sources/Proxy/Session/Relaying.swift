@@ -195,7 +195,7 @@ extension Session {
 
     private func endRestSoon() {
         guard restTimer == nil else { return }
-        restTimer = worker.loop.at(BootClock.now() + Limit.rest) { [weak self] in
+        restTimer = worker.loop.after(Limit.rest) { [weak self] in
             guard let self else { return }
             (restTimer, toServer.isResting, toClient.isResting) = (nil, false, false)
             if stage == .relaying, server != nil { settle(.goOn) }

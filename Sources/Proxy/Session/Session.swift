@@ -95,7 +95,7 @@ final class Session {
     var relayedFrom: SocketAddress?
     private var timer: TimerID?
     /// Set when the client first had to wait.
-    var holdUntil: Int64?
+    var holdUntil: Deadline?
 
     var isWaiting: Bool { stage == .waiting }
     /// A part of the client's next packet is kept, and the rest is awaited.
@@ -124,7 +124,7 @@ final class Session {
     }
 
     func awaitStartup() {
-        setTimer(BootClock.now() + Limit.startup) { session in
+        setTimer(.after(Limit.startup)) { session in
             session.worker.count(.silent)
             session.end()
         }
@@ -316,7 +316,7 @@ final class Session {
             return serverLost()
         }
         stage = .negotiating
-        setTimer(BootClock.now() + Limit.connect) { $0.serverLost() }
+        setTimer(.after(Limit.connect)) { $0.serverLost() }
         wantServer(.read)
     }
 
@@ -395,10 +395,10 @@ final class Session {
     }
 
     /// Ends from the loop: a caller that is in the middle of something must not find its descriptors closed.
-    private func endSoon() { setTimer(0) { $0.end() } }
+    private func endSoon() { setTimer(.zero) { $0.end() } }
 
     /// Replaces the session's one timer.
-    func setTimer(_ time: Int64?, _ expired: @escaping (Session) -> Void = { _ in }) {
+    func setTimer(_ time: Deadline?, _ expired: @escaping (Session) -> Void = { _ in }) {
         if let timer { worker.loop.cancel(timer) }
         timer = time.map { time in
             worker.loop.at(time) { [unowned self] in

@@ -37,11 +37,11 @@ extension Session {
         try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
         stage = .connecting
         let limit = BootClock.now() + Limit.connect
-        setTimer(min(limit, holdUntil ?? .max)) { session in
+        setTimer(min(limit, holdUntil ?? .never)) { session in
             // The end of the hold time says nothing of the server, and must not replace what is known of it.
-            if BootClock.now() < limit { return session.giveUpHolding() }
+            if !limit.isPast { return session.giveUpHolding() }
             let address = session.serverAddress.map { "\($0)" } ?? ""
-            let text = "\(address): no answer within \(Limit.connect / 1_000_000_000) s"
+            let text = "\(address): no answer within \(Limit.connect.wholeSeconds) s"
             session.connectFailed("\(SystemError(call: "connect", code: ETIMEDOUT, detail: text))")
         }
         wantServer(.write)
@@ -87,7 +87,7 @@ extension Session {
     private func giveUpHolding() {
         let (reason, time) = (worker.holdReason, worker.options.holdTime)
         let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
-        guard reason == ProxyDirective.patientReason, time > 0, hasAgent else {
+        guard reason == ProxyDirective.patientReason, time > .zero, hasAgent else {
             return refuse(.nowhere(worker.purpose, reason))
         }
         holdUntil = BootClock.now() + time
@@ -95,7 +95,7 @@ extension Session {
     }
 
     /// Resumes a hold that began in another worker or before a re-exec.
-    func goOnHolding(until end: Int64) {
+    func goOnHolding(until end: Deadline) {
         holdUntil = end
         worker.counters.held.add(1, ordering: .relaxed)
     }

@@ -10,7 +10,7 @@ final class Reexec {
     private let loop: EventLoop
     private let checker: WorkerThread
     /// This is set while a re-exec is being tried.
-    private var giveUpAt: Int64?
+    private var giveUpAt: Deadline?
 
     init(of server: ProxyServer, on loop: EventLoop) throws {
         (self.server, self.loop) = (server, loop)
@@ -54,12 +54,12 @@ final class Reexec {
                 Log.error("the proxy can't execute its new binary, and continues with the old: \(error)")
                 server.unpack(upgradeState)
                 giveUpAt = nil
-            } else if BootClock.now() < giveUpAt ?? 0 {
-                loop.at(BootClock.now() + Limit.reexecRetry) { [self] in attempt(program) }
+            } else if giveUpAt?.isPast == false {
+                loop.after(Limit.reexecRetry) { [self] in attempt(program) }
             } else {
                 Log.warning("the proxy is not upgraded for now: some sessions can't be transferred")
                 giveUpAt = nil
-                loop.at(BootClock.now() + Limit.reexecPause) { [self] in begin() }
+                loop.after(Limit.reexecPause) { [self] in begin() }
             }
         }
     }

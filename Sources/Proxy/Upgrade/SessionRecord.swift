@@ -19,7 +19,7 @@ struct SessionRecord: Equatable, Sendable {
     var arrival: Arrival?
     /// What the client has said and nobody has answered.
     var received: [UInt8] = []
-    var holdUntil: Int64?
+    var holdUntil: Deadline?
     var server: Server?
     var kept: KeptRecord?
 
@@ -34,7 +34,7 @@ struct SessionRecord: Equatable, Sendable {
             pairs += [("through", arrival.node), ("for_epoch", "\(arrival.epoch)")]
             if arrival.owesVerdict { pairs.append(("owes_verdict", "1")) }
         }
-        if let holdUntil { pairs.append(("hold_until", "\(holdUntil)")) }
+        if let holdUntil { pairs.append(("hold_until", "\(holdUntil.nanoseconds)")) }
         if !received.isEmpty { pairs.append(("received", payload.load(received))) }
         if let server {
             pairs += [
@@ -46,7 +46,7 @@ struct SessionRecord: Equatable, Sendable {
             if let cancelHold = server.cancelHold {
                 pairs += [
                     ("suspect_under", "\(cancelHold.epoch)"), ("cancels", "\(cancelHold.underWay)"),
-                    ("believed_from", "\(cancelHold.believedFrom)"),
+                    ("believed_from", "\(cancelHold.believedFrom.nanoseconds)"),
                 ]
             }
         }
@@ -58,7 +58,7 @@ struct SessionRecord: Equatable, Sendable {
         let fields = Fields(text)
         guard let client: Int32 = fields.number("client"), let received = payload.unload(fields["received"])
         else { return nil }
-        (self.client, self.received, holdUntil) = (client, received, fields.number("hold_until"))
+        (self.client, self.received, holdUntil) = (client, received, fields.instant("hold_until"))
         peer = fields["peer"].flatMap(SocketAddress.init(word:))
         if let node = fields["through"] {
             guard let epoch: UInt64 = fields.number("for_epoch"), peer != nil else { return nil }
@@ -77,7 +77,7 @@ struct SessionRecord: Equatable, Sendable {
         if let epoch: UInt64 = fields.number("suspect_under") {
             server.cancelHold = CancelHold(
                 epoch: epoch, underWay: fields.number("cancels") ?? 1,
-                believedFrom: fields.number("believed_from") ?? .max)
+                believedFrom: fields.instant("believed_from") ?? .never)
         }
         self.server = server
         guard fields["startup"] != nil else { return }

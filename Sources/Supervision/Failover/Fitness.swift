@@ -165,7 +165,7 @@ extension Node {
     var postgresRefusal: String? {
         if let why = sourceRefusal ?? postgres.report?.unpromotable { return why }
         if let least = settings.leastLease, let lease = document?.lease, lease < least {
-            return "its watchdog_device needs a lease_duration of at least \(least.components.seconds)s"
+            return "its watchdog_device needs a lease_duration of at least \(least.wholeSeconds)s"
         }
         return document?.durability.isQuorum == true ? settings.unfitForQuorum : nil
     }

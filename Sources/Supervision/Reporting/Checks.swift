@@ -6,10 +6,10 @@ public struct CheckLine: Hashable, Sendable {
     /// What was found, or why the check fails.
     public var text: String
     public var isPassing: Bool
-    /// How long the measurement took, in nanoseconds; nil when the result was known already.
-    public var took: Int64?
+    /// How long the measurement took; nil when the result was known already.
+    public var took: Duration?
 
-    public init(_ name: String, _ text: String, isPassing: Bool = true, took: Int64? = nil) {
+    public init(_ name: String, _ text: String, isPassing: Bool = true, took: Duration? = nil) {
         self.name = name
         self.text = text
         self.isPassing = isPassing

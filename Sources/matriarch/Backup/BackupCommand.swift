@@ -23,7 +23,7 @@ struct BackupCommand: Subcommand {
             each: { progress, _ in
                 hasBegun = progress != nil
                 guard let progress, !invocation.wantsJSON else { return }
-                StandardOutput.write(story.text(for: progress, at: BootClock.now() / 1_000_000_000))
+                StandardOutput.write(story.text(for: progress, at: Instant.zero.elapsed.wholeSeconds))
             })
         let code = reply.then { last in
             guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }

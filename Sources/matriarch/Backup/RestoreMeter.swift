@@ -8,8 +8,8 @@ final class RestoreMeter {
     private let conversation: Conversation
     private let redraws: Bool
     /// Where and when the present phase was first seen.
-    private var first: (progress: RestoreProgress, at: Int64)?
-    private var nextAt: Int64 = 0
+    private var first: (progress: RestoreProgress, at: Instant)?
+    private var nextAt = Instant.zero
     private var isLineOpen = false
 
     init(_ conversation: Conversation) {
@@ -19,10 +19,10 @@ final class RestoreMeter {
 
     func show(_ progress: RestoreProgress) {
         let now = BootClock.now()
-        if first?.progress.phase != progress.phase { (first, nextAt) = ((progress, now), 0) }
+        if first?.progress.phase != progress.phase { (first, nextAt) = ((progress, now), .zero) }
         guard let first, now >= nextAt else { return }
-        nextAt = now + (redraws ? 200_000_000 : 5_000_000_000)
-        let line = Self.line(progress, since: first.progress, seconds: Double(now - first.at) / 1e9)
+        nextAt = now + (redraws ? .milliseconds(200) : .seconds(5))
+        let line = Self.line(progress, since: first.progress, seconds: (now - first.at) / .seconds(1))
         guard redraws else { return conversation.tell(line) }
         StandardOutput.write(Screen.control("G", "K") + Screen.current.cut(line))
         isLineOpen = true

@@ -47,7 +47,7 @@ struct FailoverCommand: Subcommand {
         while let report = poller.poll() {
             let others = report.members.filter { $0.name != report.node }
             let isListening = !others.isEmpty && others.allSatisfy { $0.ageMilliseconds == nil }
-            guard report.primary == nil, isListening, BootClock.now() < end else { return report }
+            guard report.primary == nil, isListening, !end.isPast else { return report }
             Deadline.pause(FailoverCommand.pollInterval)
         }
         return nil
@@ -127,7 +127,7 @@ struct FailoverCommand: Subcommand {
         let timeout =
             invocation["region"] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
         let began = BootClock.now()
-        var reminder = WaitReminder(timeout: timeout.components.seconds)
+        var reminder = WaitReminder(timeout: timeout.wholeSeconds)
         var (poller, lastReason) = (StatusPoller(conversation), String?.none)
         let outcome = poller.wait(timeout, every: Self.pollInterval) { report -> (ExitCode, StatusReport?)? in
             if let report {
@@ -139,11 +139,11 @@ struct FailoverCommand: Subcommand {
                     return (fail(.refused, reason + "`matriarch events` says why"), nil)
                 }
             }
-            let waited = (BootClock.now() - began) / 1_000_000_000
+            let waited = began.elapsed.wholeSeconds
             if let line = reminder.line(after: waited, reason: lastReason) { conversation.tell(line) }
             return nil
         }
-        let late = "not finished within \(timeout.components.seconds) s, and the cluster keeps trying: "
+        let late = "not finished within \(timeout.wholeSeconds) s, and the cluster keeps trying: "
         return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 

@@ -57,13 +57,13 @@ struct ForceCommand: Subcommand {
         var poller = StatusPoller(conversation)
         var hasTold = false
         while true {
-            let isLast = BootClock.now() >= end
+            let isLast = end.isPast
             let answer = conversation.askForChange(arguments, willRetry: !isLast)
             if answer.code == .done || answer.code == .notPermitted { return answer }
             if isWatched, poller.poll()?.writable == true { return (.done, nil) }
             if isLast || answer.code != .tryAgain { return answer }
             if !hasTold {
-                let seconds = Self.timeout.components.seconds
+                let seconds = Self.timeout.wholeSeconds
                 conversation.tell("Waiting up to \(seconds) s for the automatic failover that is under way")
                 hasTold = true
             }

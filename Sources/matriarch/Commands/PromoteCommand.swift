@@ -32,7 +32,7 @@ struct PromoteCommand: Subcommand {
     private func ask(_ arguments: [String: String]) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         let deadline = Deadline.after(Self.timeout)
         while true {
-            let isLast = Deadline.isPast(deadline)
+            let isLast = deadline.isPast
             let reply = conversation.askForChange(arguments, willRetry: !isLast)
             if reply.code != .tryAgain || isLast { return reply }
             Deadline.pause(.milliseconds(30))

@@ -28,7 +28,7 @@ struct ReleaseCommand: Subcommand {
 
     func run() -> ExitCode {
         let (deadline, lastTry) = (newDeadline, Deadline.after(Self.exitTimeout))
-        while BootClock.now() < deadline {
+        while !deadline.isPast {
             let reply = conversation.ask(.release, ["dry-run": "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
             let (code, failure) = (reply.code, reply.failure)
@@ -36,7 +36,7 @@ struct ReleaseCommand: Subcommand {
                 // An agent that is starting or exiting has the state, but no control socket.
                 if let code = releaseNode() { return code }
             } else if failure?.contains(Self.stopping) != true,
-                code != .tryAgain || BootClock.now() > lastTry
+                code != .tryAgain || lastTry.isPast
             {
                 let hint = "; if the others are released, stop matriarchd here and run this again"
                 let isAlone = code == .tryAgain && failure?.contains("no leader") == true
@@ -47,7 +47,7 @@ struct ReleaseCommand: Subcommand {
         return late()
     }
 
-    private var newDeadline: Int64 { Deadline.after(configuration.stopTimeout + Self.margin) }
+    private var newDeadline: Deadline { Deadline.after(configuration.stopTimeout + Self.margin) }
 
     private func releaseCluster(_ plan: [String]) -> ExitCode {
         if invocation.has("dry-run") { return show(plan: plan) }
@@ -56,7 +56,7 @@ struct ReleaseCommand: Subcommand {
         guard code == .done else { return code }
         conversation.tell("Waiting until Postgres has stopped")
         let deadline = newDeadline
-        while BootClock.now() < deadline {
+        while !deadline.isPast {
             Deadline.pause(Self.pollInterval)
             guard !Sockets.answers(conversation.socketPath) else { continue }
             let outcome = agentProgram([])
@@ -96,7 +96,8 @@ struct ReleaseCommand: Subcommand {
             words = ServiceUser(owner).running(words)
         }
         do {
-            let (exit, output, error) = try ChildProcess.run(words[0], Array(words.dropFirst()), until: .max)
+            let (exit, output, error) = try ChildProcess.run(
+                words[0], Array(words.dropFirst()), until: .never)
             guard case .status(let status) = exit else {
                 return Outcome(
                     code: .refused, error: "matriarch: matriarchd --release: \(exit): run this again\n")

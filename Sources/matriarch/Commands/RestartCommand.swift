@@ -139,7 +139,7 @@ struct RestartCommand: Subcommand {
     private func stopped(at name: String, _ code: ExitCode) -> ExitCode {
         return fail(
             code,
-            "\(name) is not healthy again within \(RestartCommand.timeout.components.seconds) s: "
+            "\(name) is not healthy again within \(RestartCommand.timeout.wholeSeconds) s: "
                 + "no other member is restarted; see `matriarch status`")
     }
 }

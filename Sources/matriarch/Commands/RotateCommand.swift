@@ -55,7 +55,7 @@ struct RotateCommand: Subcommand {
         let before = try rotation.progress()
         let password = try givenPassword() ?? SecureRandom.password()
         if invocation.has("dry-run") { return .planOfPassword(role, before, try rotation.status()) }
-        var replayEnd: Int64?
+        var replayEnd: Deadline?
         let (status, progress) = try rotation.carryOut(["password": password]) { status, security in
             guard let primary = status.primary, status.writable else { return "no primary is open" }
             let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
@@ -63,7 +63,7 @@ struct RotateCommand: Subcommand {
             guard role == .replication, security.isPasswordSpreading, status.away.isEmpty else { return nil }
             let end = replayEnd ?? Deadline.after(Self.replayTime)
             replayEnd = end
-            return Deadline.isPast(end) ? nil : "a standby has not replayed it"
+            return end.isPast ? nil : "a standby has not replayed it"
         }
         return .password(role, progress, status)
     }

@@ -95,7 +95,7 @@ struct StatusCommand: Subcommand {
 
     /// Redraws the status in place. While the agent is silent the last status stays, with its age.
     private func watch() -> ExitCode {
-        var last: (report: StatusReport, at: Int64)?
+        var last: (report: StatusReport, at: Instant)?
         StandardOutput.write(Screen.control("2J"))
         while true {
             let screen = Screen.current
@@ -108,7 +108,7 @@ struct StatusCommand: Subcommand {
             if let last, !isKnown(in: last.report) { return .refused }
             var lines = last.map { self.lines($0.report, screen) } ?? []
             if let failure = reply.failure {
-                let age = last.map { " What follows is \((BootClock.now() - $0.at) / 1_000_000_000) s old." }
+                let age = last.map { " What follows is \($0.at.elapsed.wholeSeconds) s old." }
                 lines =
                     screen.hang(screen.paint(failure + "." + (age ?? ""), .bad), behind: "") + [""] + lines
             }

@@ -134,9 +134,10 @@ struct UpgradeCommand: Subcommand {
         guard let answer = accepted?.answer else { return code }
         var poller = StatusPoller(conversation)
         var (told, reason) = ("", "the request is not committed")
-        var deadline = Deadline.after(Self.timeout)
-        let outcome = poller.wait(every: .milliseconds(100), until: deadline) { status -> ExitCode? in
-            guard let status, let version = status.document, version >= answer.document ?? version else {
+        let outcome = Wait.run(Self.timeout, every: .milliseconds(100)) { wait -> ExitCode? in
+            guard let status = poller.poll(), let version = status.document,
+                version >= answer.document ?? version
+            else {
                 return nil
             }
             switch judge(status) {
@@ -145,7 +146,7 @@ struct UpgradeCommand: Subcommand {
             case .done: return conclude(answer, status, findings)
             case .opening: reason = status.reason ?? "the members are starting"
             case .working:
-                deadline = Deadline.after(Self.timeout)
+                wait.progress()
                 let summary = status.upgrade?.summary ?? told
                 if summary != told { conversation.tell(summary) }
                 told = summary

@@ -118,7 +118,7 @@ final class BackupHandler {
             switch progress.stage {
             case .done, .failed: ended(progress)
             case _ where node.document?.backups(rank) == nil: call.fail(.refused, Self.notConfigured)
-            case .withoutPrimary where Deadline.isPast(deadline):
+            case .withoutPrimary where deadline.isPast:
                 call.fail(
                     .tryAgain,
                     "no primary has been open for a minute: see `matriarch status`. The next one takes "

@@ -92,7 +92,7 @@ final class BackupKeeper {
     }
 
     private static var now: BackupPlanner.Moment { .init(wall: WallClock.now().seconds, steady: seconds) }
-    private static var seconds: Int64 { BootClock.now() / 1_000_000_000 }
+    private static var seconds: Int64 { Instant.zero.elapsed.wholeSeconds }
 
     func follow() {
         var policy = node.document?.backups(rank)?.policy

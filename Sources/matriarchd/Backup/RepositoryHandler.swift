@@ -175,7 +175,7 @@ final class RepositoryHandler {
     // MARK: changing
 
     /// Asks the leader until this node's committed document has the policy. A new leader may have lost it.
-    private func commit(_ change: Change, until end: Int64? = nil, _ done: @escaping () -> Void) {
+    private func commit(_ change: Change, until end: Deadline? = nil, _ done: @escaping () -> Void) {
         let end = end ?? Deadline.after(Self.commitTimeout)
         let committed = node.document?.backups(change.rank)?.policy
         if committed == change.wanted { return done() }
@@ -184,7 +184,7 @@ final class RepositoryHandler {
         }
         node.request(.backup(change.command)) { [self] answer in
             guard answer.verdict != .refused else { return change.call.conclude(answer) }
-            guard BootClock.now() < end else {
+            guard !end.isPast else {
                 let reason =
                     answer.reason ?? "the change is not committed yet: see `matriarch backup configure`"
                 return change.call.fail(.tryAgain, reason)

@@ -98,10 +98,10 @@ final class RestoreHandler {
     }
 
     /// Postgres' archiver sees only to this primary's own WAL. What is missing in the end shows as a gap.
-    private func awaitFormerWAL(until deadline: Int64, _ done: @escaping () -> Void) {
+    private func awaitFormerWAL(until deadline: Deadline, _ done: @escaping () -> Void) {
         let timeline = node.document?.primary?.timeline
         guard let fork = node.document?.lineages.last(where: { $0.timeline == timeline })?.switchLSN,
-            BootClock.now() < deadline
+            !deadline.isPast
         else { return done() }
         if let upTo = node.status().archive?.upTo, upTo.timeline == timeline, upTo.lsn >= fork {
             return done()

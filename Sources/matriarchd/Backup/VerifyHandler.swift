@@ -24,8 +24,8 @@ final class VerifyHandler {
     /// The running test, or the last one.
     private var job: VerifyJob?
     private var isCleaning = false
-    /// No scheduled test begins before this time of `BootClock`.
-    private var restsUntil: Int64 = 0
+    /// No scheduled test begins before this time.
+    private var restsUntil = Deadline.zero
 
     init(
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, restorer: RestoreHandler, clock: ClockWatch
@@ -59,11 +59,11 @@ final class VerifyHandler {
     /// Called after each step of the node, so it must cost next to nothing.
     func follow() {
         if let job, job.isRunning { job.callOffIfOutdated() }
-        guard let document = node.document, document.backup != nil, BootClock.now() >= restsUntil,
+        guard let document = node.document, document.backup != nil, restsUntil.isPast,
             let rank = RepositoryRank.allCases.first(where: { document.backups($0).map(isDue) == true }),
             let policy = document.backups(rank)?.policy, node.openPrimary == node.me
         else { return }
-        restsUntil = .max
+        restsUntil = .never
         let rest = min(Self.rest, .seconds(policy.schedule.verifySeconds))
         let done = { [self] (news: VerifyNews) in
             restsUntil = Deadline.after(rest)

@@ -39,12 +39,12 @@ struct AccessSteps {
     }
 
     private func finish(
-        after between: AccessPolicy, _ first: CommandAnswer, until limit: Int64,
+        after between: AccessPolicy, _ first: CommandAnswer, until limit: Deadline,
         _ done: @escaping (CommandAnswer) -> Void
     ) {
         let pending = node.status().security?.pending ?? []
         if present == between, pending.isEmpty { return request(.secure(.access(wanted)), done) }
-        guard BootClock.now() >= limit else {
+        guard limit.isPast else {
             loop.after(Self.pollInterval) {
                 finish(after: between, first, until: limit, done)
             }

@@ -85,7 +85,7 @@ final class AccountJobs {
     private func forgetLater(_ ticket: String) {
         loop.after(Self.keepFor) { [weak self] in
             guard let self, let job = jobs[ticket] else { return }
-            let isWanted = job.isRunning || BootClock.now() - job.askedAt < Self.keepFor.nanoseconds
+            let isWanted = job.isRunning || job.askedAt.elapsed < Self.keepFor
             if isWanted { forgetLater(ticket) } else { jobs[ticket] = nil }
         }
     }

@@ -29,7 +29,7 @@ final class ChecksHandler {
 
     func take(_ call: ControlCall) {
         let all = node.status().members
-        guard all.allSatisfy(\.reachable) || Deadline.isPast(startupEnd) else {
+        guard all.allSatisfy(\.reachable) || startupEnd.isPast else {
             loop.after(.milliseconds(50)) { [self] in take(call) }
             return
         }

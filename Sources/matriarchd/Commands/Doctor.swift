@@ -44,7 +44,7 @@ final class Doctor {
         let name = configuration.nodeName
         let lines = node.status().members
         let own = lines.first { $0.name == name }
-        let checks = own.map { CheckFindings.of(node.checks, member: $0, at: Agent.now()) } ?? []
+        let checks = own.map { CheckFindings.of(node.checks, member: $0, at: BootClock.now()) } ?? []
         let known =
             checks + LinkFindings(node: node, network: network).findings
             + ProxyFindings.of(configuration, node.document?.security)
@@ -74,7 +74,7 @@ final class Doctor {
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
         findings += configuration.postgresInstance.tlsFindings
         let begun = BootClock.now()
-        var left: Duration { budget - .nanoseconds(BootClock.now() - begun) }
+        var left: Duration { budget - begun.elapsed }
         findings += configuration.postgresInstance.accessFindings(within: budget / 2)
         findings += configuration.postgresInstance.selfReport(within: left)
         findings += certificateFindings(configuration.postgresInstance, within: left)
@@ -187,7 +187,7 @@ final class Doctor {
         let (mine, now) = (ClockReading().milliseconds, BootClock.now())
         return answers.all.compactMap { answer in
             // The peer read its clock about half a round trip before the answer arrived.
-            let age = (now - answer.arrivedAt + answer.took / 2) / 1_000_000
+            let age = (now - answer.arrivedAt + answer.took / 2).milliseconds
             let offset = answer.value.milliseconds + age - mine
             guard abs(offset) > clockTolerance else { return nil }
             let way = offset > 0 ? "ahead of" : "behind"

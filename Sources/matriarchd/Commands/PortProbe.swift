@@ -21,12 +21,11 @@ final class PortProbe {
 
     deinit { for attempt in attempts { close(attempt.socket) } }
 
-    /// - Parameter deadline: a time of `BootClock`.
     /// - Returns: why the connection failed; nil when it succeeded.
-    func refusal(until deadline: Int64) -> String? {
+    func refusal(until deadline: Deadline) -> String? {
         for (address, socket) in attempts {
             var wait = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
-            guard poll(&wait, 1, Int32(clamping: max(0, deadline - BootClock.now()) / 1_000_000)) == 1 else {
+            guard poll(&wait, 1, deadline.pollTimeout) == 1 else {
                 reason = "\(address): no answer in time"
                 continue
             }

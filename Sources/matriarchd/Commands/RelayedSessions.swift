@@ -73,8 +73,8 @@ final class RelayedSessions {
 
     private func endWhenIdle(_ ticket: String) {
         guard let askedAt = connections[ticket]?.askedAt else { return }
-        let limit = askedAt + Self.keepFor.nanoseconds
-        guard BootClock.now() < limit else { return end(ticket) }
+        let limit = askedAt + Self.keepFor
+        guard !limit.isPast else { return end(ticket) }
         loop.at(limit) { [weak self] in self?.endWhenIdle(ticket) }
     }
 

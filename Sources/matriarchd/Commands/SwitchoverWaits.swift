@@ -16,7 +16,7 @@ final class SwitchoverWaits {
         var isWanted: () -> Bool = { true }
 
         fileprivate let done: (CommandAnswer) -> Void
-        fileprivate let began = Agent.now()
+        fileprivate let began = BootClock.now()
         /// The primary that the request is about.
         fileprivate var primary: MemberID?
         fileprivate var wasPrimaryOnRecord = false
@@ -53,14 +53,14 @@ final class SwitchoverWaits {
     }
 
     private func attempt(_ wish: Wish) {
-        if wish.mayWait, Agent.now() - wish.began < Self.arrivalTime, let absent = absentee(for: wish) {
+        if wish.mayWait, wish.began.elapsed < Self.arrivalTime, let absent = absentee(for: wish) {
             return wait(wish, for: "\(absent) is not reachable", atMost: Self.arrivalTime)
         }
         node.request(wish.command) { [self] answer in
             guard answer.verdict == .tryAgain else { return wish.done(answer) }
             let reason = answer.reason ?? "no reason given"
             guard wish.mayWait, !isOvertaken(wish) else { return giveUp(wish, reason) }
-            guard Agent.now() - wish.began < timeout else {
+            guard wish.began.elapsed < timeout else {
                 return giveUp(wish, "no switchover within \(timeout.milliseconds / 1000) s: \(reason)")
             }
             wait(wish, for: reason, atMost: timeout)
@@ -68,7 +68,7 @@ final class SwitchoverWaits {
     }
 
     private func wait(_ wish: Wish, for reason: String, atMost limit: Duration) {
-        let (now, seconds) = (Agent.now(), limit.milliseconds / 1000)
+        let (now, seconds) = (BootClock.now(), limit.milliseconds / 1000)
         let words = reason.filter { !$0.isNumber }
         if wish.told?.words != words {
             wish.progress("waiting up to \(seconds) s: \(reason)")
@@ -78,7 +78,7 @@ final class SwitchoverWaits {
             wish.progress("still waiting after \(waited) of \(seconds) s: \(reason)")
             wish.told = (words, now)
         }
-        loop.at((now + Self.interval).nanoseconds) { [self] in
+        loop.at(now + Self.interval) { [self] in
             guard wish.isWanted() else {
                 return giveUp(wish, "it was interrupted while it waited: \(reason)")
             }

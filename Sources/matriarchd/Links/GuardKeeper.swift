@@ -6,24 +6,24 @@ import Supervision
 /// Keeps the connection to the guard, starts a guard where none runs, and reports the guard's state to the
 /// node. When the guard is gone or does not answer, the agent kills Postgres itself.
 final class GuardKeeper {
-    /// The interval between attempts to connect, in nanoseconds.
-    private static let retryEvery: Int64 = 20_000_000
+    /// The interval between attempts to connect.
+    private static let retryEvery = Duration.milliseconds(20)
     /// A guard that was just started gets this long before another is started.
-    private static let startEvery: Int64 = 1_000_000_000
+    private static let startEvery = Duration.seconds(1)
     /// The interval between attempts to prove that no Postgres process is left.
-    private static let proveEvery: Int64 = 500_000_000
+    private static let proveEvery = Duration.milliseconds(500)
 
     private let loop: EventLoop
     private var program: GuardProgram
     private let spawns: Bool
     /// The guard counts as lost when an answer takes longer than this, which is the demote margin.
-    private var timeout: Int64
+    private var timeout: Duration
     private let cleaner: WorkerThread
     let session: Int64
     private var link: GuardLink?
     /// The guard's process as it was when the link was made, since its pid alone may be reused.
     private var guardEntry: ProcessTable.Entry?
-    private var lastStart: Int64 = 0
+    private var lastStart = Instant.zero
     private var known: GuardState?
     /// The kernel's count of OOM kills when this Postgres was first seen.
     private var killsBefore: UInt64?
@@ -40,8 +40,8 @@ final class GuardKeeper {
         self.loop = loop
         self.program = program
         self.spawns = spawns
-        self.timeout = timeout.nanoseconds
-        session = BootClock.now()
+        self.timeout = timeout
+        session = BootClock.now().nanoseconds
         cleaner = try WorkerThread(name: "fence", loop: loop, capacity: 4)
     }
 
@@ -51,11 +51,11 @@ final class GuardKeeper {
 
     /// - Parameter timeout: the cluster's demote margin, which may differ from that of the local settings.
     func arm(epoch: Term, deadline: Instant, timeout: Duration) {
-        self.timeout = timeout.nanoseconds
+        self.timeout = timeout
         let request: GuardRequest =
             known?.epoch == epoch
-            ? .renew(epoch: epoch, deadline: deadline.nanoseconds)
-            : .arm(epoch: epoch, deadline: deadline.nanoseconds)
+            ? .renew(epoch: epoch, deadline: deadline)
+            : .arm(epoch: epoch, deadline: deadline)
         ask(request)
     }
 
@@ -69,7 +69,7 @@ final class GuardKeeper {
     /// Asks the guard for its state, and continues once that is reported or the guard is lost.
     func refresh(_ then: @escaping () -> Void) {
         guard let link else { return then() }
-        link.send(.state, timeoutNanoseconds: timeout) { [weak self] result in
+        link.send(.state, timeout: timeout) { [weak self] result in
             self?.take(result, of: .state)
             then()
         }
@@ -103,12 +103,12 @@ final class GuardKeeper {
                 onClosed: { [weak self] in self?.lost($0) })
             link = opened
             guardEntry = opened.guardProcess.flatMap(ProcessTable.entry)
-            opened.send(.hello(session: session), timeoutNanoseconds: timeout) { [weak self] result in
+            opened.send(.hello(session: session), timeout: timeout) { [weak self] result in
                 self?.welcome(result, on: opened)
             }
         } catch {
             startGuard()
-            loop.at(BootClock.now() + GuardKeeper.retryEvery) { [weak self] in self?.connect() }
+            loop.after(GuardKeeper.retryEvery) { [weak self] in self?.connect() }
         }
     }
 
@@ -167,7 +167,7 @@ final class GuardKeeper {
 
     private func ask(_ request: GuardRequest) {
         guard let link else { return }
-        link.send(request, timeoutNanoseconds: timeout) { [weak self] in self?.take($0, of: request) }
+        link.send(request, timeout: timeout) { [weak self] in self?.take($0, of: request) }
     }
 
     private func take(_ result: Result<GuardAnswer, GuardFailure>, of request: GuardRequest) {
@@ -209,7 +209,7 @@ final class GuardKeeper {
         if let running = state.postmaster, running != known?.postmaster { killsBefore = MemoryPressure.kills }
         known = state
         var report = GuardReport(
-            epoch: state.epoch, deadline: Instant(nanoseconds: state.deadline),
+            epoch: state.epoch, deadline: state.deadline,
             highestDisarmed: state.disarmed,
             isPostgresAlive: state.postmaster != nil, lastExit: describe(state.exit))
         report.hasCrashed = state.exit?.code == 1
@@ -258,7 +258,7 @@ final class GuardKeeper {
         let again: (String) -> Void = { [weak self] reason in
             Log.error("Postgres is not proven dead: \(reason)")
             guard let self else { return }
-            loop.at(BootClock.now() + GuardKeeper.proveEvery) { [weak self] in self?.prove(remains, then) }
+            loop.after(GuardKeeper.proveEvery) { [weak self] in self?.prove(remains, then) }
         }
         do {
             try cleaner.submit(
@@ -286,7 +286,7 @@ final class GuardKeeper {
                 return nil
             }
             try ProcessTable.killAll(
-                inDirectory: directory, uid: geteuid(), until: BootClock.now() + 5_000_000_000)
+                inDirectory: directory, uid: geteuid(), until: .after(.seconds(5)))
             return nil
         } catch { return "\(error)" }
     }

@@ -6,15 +6,15 @@ import Supervision
 
 /// Knows where the other members' proxies listen. Each member sets its own port, so their agents are asked.
 final class PeerProxies {
-    /// The interval between questions to a member, in nanoseconds. It is shorter for a primary that never
+    /// The interval between questions to a member. It is shorter for a primary that never
     /// answered.
-    private static let refresh: Int64 = 5_000_000_000
-    private static let retry: Int64 = 500_000_000
+    private static let refresh = Duration.seconds(5)
+    private static let retry = Duration.milliseconds(500)
 
     private let node: any NodeView
     private let peers: PeerQuestions
-    private var known: [MemberID: (port: Int, at: Int64)] = [:]
-    private var askedAt: [MemberID: Int64] = [:]
+    private var known: [MemberID: (port: Int, at: Instant)] = [:]
+    private var askedAt: [MemberID: Instant] = [:]
 
     init(node: any NodeView, peers: PeerQuestions) {
         self.node = node
@@ -31,13 +31,13 @@ final class PeerProxies {
         let others = document.members.filter { $0.id != me }
         for member in others.map(\.id) {
             let pause = member == primary && known[member] == nil ? Self.retry : Self.refresh
-            guard now - askedAt[member, default: .min / 2] >= pause else { continue }
+            guard now - askedAt[member, default: .distantPast] >= pause else { continue }
             askedAt[member] = now
             peers.ask(member, ProxyQuestion(epoch: 0, .port).text) { [weak self] text in
                 if case .port(let port) = ProxyAnswer(text) { self?.known[member] = (port, BootClock.now()) }
             }
         }
-        guard primary == me || known[primary].map({ now - $0.at < 3 * Self.refresh }) == true else {
+        guard primary == me || known[primary].map({ now - $0.at < Self.refresh * 3 }) == true else {
             return nil
         }
         return others.map { ($0.address, port(of: $0.id)) }.filter { $0.1 != 0 }

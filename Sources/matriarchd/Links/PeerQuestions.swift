@@ -10,9 +10,9 @@ final class PeerQuestions {
         struct Answer {
             let member: MemberID
             let value: Value
-            let arrivedAt: Int64
-            /// The round-trip time, in nanoseconds.
-            let took: Int64
+            let arrivedAt: Instant
+            /// The round-trip time.
+            let took: Duration
         }
 
         var all: [Answer] = []

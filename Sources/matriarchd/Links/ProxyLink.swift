@@ -32,11 +32,11 @@ final class ProxyLink {
     /// The standby for read-only sessions; nil when they go to the primary. Its route is renewed before it
     /// expires.
     private var standby: Member?
-    private var standbySaidAt: Int64 = .min / 2
+    private var standbySaidAt = Instant.distantPast
     private var addresses: [String: SocketAddress] = [:]
     /// When each name was looked up last.
-    private var lookedUp: [String: Int64] = [:]
-    private static let lookUpEvery: Int64 = 5_000_000_000
+    private var lookedUp: [String: Instant] = [:]
+    private static let lookUpEvery = Duration.seconds(5)
     /// How many answers in a row were without the address in use.
     private var misses: [String: Int] = [:]
     private static let mostMisses = 3
@@ -62,7 +62,8 @@ final class ProxyLink {
 
     func start() {
         client = ProxyClient(
-            loop: loop, runtimeDirectory: runtime, session: UInt64(BootClock.now()), cluster: cluster,
+            loop: loop, runtimeDirectory: runtime, session: UInt64(BootClock.now().nanoseconds),
+            cluster: cluster,
             question: { [weak self] question, answer in self?.onQuestion?(question, answer) }
         ) { [weak self] report in
             switch report {
@@ -143,7 +144,7 @@ final class ProxyLink {
     private func followSecurity() {
         guard hops?.takeChange() == true else { return }
         client?.hopSettings = hops?.settings(resolve: address)
-        standbySaidAt = .min / 2
+        standbySaidAt = .distantPast
         if let newest { route(newest) }
     }
 
@@ -154,12 +155,12 @@ final class ProxyLink {
         followSecurity()
         let isRenewal = nearest?.address == standby?.address && nearest?.postgresPort == standby?.postgresPort
         let now = BootClock.now()
-        if isRenewal, nearest == nil || now - standbySaidAt < lease.nanoseconds / 4 { return }
+        if isRenewal, nearest == nil || now - standbySaidAt < lease / 4 { return }
         (standby, standbySaidAt) = (nearest, now)
         guard let nearest else { return newest.map(route) ?? () }
         let way = Route.primary(
             epoch: 0, host: nearest.address, port: nearest.postgresPort,
-            validUntil: Instant(nanoseconds: now) + lease)
+            validUntil: now + lease)
         guard case .route(var reads)? = order(way) else { return }
         reads.others = others().compactMap { address($0.address, $0.postgresPort) }
         send(.route(reads), for: .reads)
@@ -173,7 +174,7 @@ final class ProxyLink {
         case .primary(let epoch, let host, let port, let validUntil):
             return self.order(epoch, host, port, validUntil, cutAt: validUntil + lease)
         case .stay(let epoch, let host, let port, let until, _):
-            return self.order(epoch, host, port, Instant(nanoseconds: BootClock.now()), cutAt: until)
+            return self.order(epoch, host, port, BootClock.now(), cutAt: until)
         }
     }
 
@@ -182,8 +183,8 @@ final class ProxyLink {
     ) -> ProxyDirective? {
         guard let address = address(host, port) else { return nil }
         let target = ProxyTarget(epoch: epoch, address: address)
-        let left = max(0, (cutAt - validUntil).nanoseconds)
-        var route = ProxyRoute(target: target, validUntil: validUntil.nanoseconds, cutAfter: left)
+        let left = max(.zero, cutAt - validUntil)
+        var route = ProxyRoute(target: target, validUntil: validUntil, cutAfter: left)
         route.clusterID = document?.clusterID
         route.replicationRole = document?.credentials.replicationRole
         route.relaysReplication = document?.security?.access != nil
@@ -205,7 +206,7 @@ final class ProxyLink {
         let port = UInt16(clamping: port)
         if let numeric = SocketAddress(host: host, port: port) { return numeric }
         let now = BootClock.now()
-        if now - lookedUp[host, default: .min / 2] >= ProxyLink.lookUpEvery {
+        if now - lookedUp[host, default: .distantPast] >= ProxyLink.lookUpEvery {
             lookedUp[host] = now
             resolver.resolve(host, port: port) { [weak self] in self?.learn($0.addresses, of: host) }
         }

@@ -14,10 +14,10 @@ final class ProxyQuestionHandler {
     private let barrier: ListenerBarrier
     /// The callers that wait for a commit that began after they asked. Once it is done, all earlier WAL is
     /// replicated.
-    private var waiting: [(since: Int64, answer: (ProxyAnswer) -> Void)] = []
+    private var waiting: [(since: Instant, answer: (ProxyAnswer) -> Void)] = []
     private static let waitingLimit = 1000
-    /// Commits count as stalled when the write probe takes longer, in nanoseconds.
-    private static let stall: Int64 = 100_000_000
+    /// Commits count as stalled when the write probe takes longer.
+    private static let stall = Duration.milliseconds(100)
 
     init(
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder,
@@ -104,7 +104,7 @@ final class ProxyQuestionHandler {
     }
 
     /// Notes that a commit that began at `began` is done, and so has reached the synchronous standbys.
-    func committed(began: Int64) {
+    func committed(began: Instant) {
         let copied = waiting.filter { $0.since <= began }
         waiting.removeAll { $0.since <= began }
         for line in copied { line.answer(.copied) }

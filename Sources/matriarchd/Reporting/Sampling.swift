@@ -35,7 +35,7 @@ final class Sampling: Sendable {
         ) { [lastChecksumFailure] found in
             let now = BootClock.now()
             var sample = CheckSample(
-                takenAt: Instant(nanoseconds: now), machine: MachineChecks.look(at: directory))
+                takenAt: now, machine: MachineChecks.look(at: directory))
             if isData { sample.capacity = MachineChecks.capacity(of: directory) }
             var newest: PostgresStatistics?
             switch found {

@@ -27,7 +27,7 @@ final class StatusPublisher {
 
     let published: Published<HTTPReport>
     private let readyLag: UInt64
-    private var last: Int64 = 0
+    private var last = Instant.zero
     private var lastOutline: Outline?
     private var lastNotice = ""
     private var takeovers = Takeovers()
@@ -59,11 +59,11 @@ final class StatusPublisher {
     func publish(_ node: Node, at now: Instant) {
         let lease = node.document?.lease ?? node.settings.lease
         let outline = Outline(node)
-        let interval = (lease / StatusPublisher.partsOfLease).nanoseconds
-        guard outline != lastOutline || onInformed != nil || now.nanoseconds - last >= interval else {
+        let interval = lease / StatusPublisher.partsOfLease
+        guard outline != lastOutline || onInformed != nil || now - last >= interval else {
             return
         }
-        last = now.nanoseconds
+        last = now
         lastOutline = outline
         let status = node.status(at: now)
         var report = self.report(node, status, now)
@@ -81,7 +81,7 @@ final class StatusPublisher {
     }
 
     /// Takes what the previous agent knew. It counts for one lease, or until the primary is heard.
-    func inherit(_ handover: Handover) { inherited = (handover, Agent.now()) }
+    func inherit(_ handover: Handover) { inherited = (handover, BootClock.now()) }
 
     /// Counts how this node came to take writes.
     func note(_ event: EventRecord) {
@@ -158,9 +158,9 @@ final class StatusPublisher {
         var report = HTTPReport(status: StatusPublisher.dated(status))
         let mine = status.members.first { $0.name == status.node }
         let lease = node.document?.lease ?? node.settings.lease
-        report.writableUntil = node.writableUntil?.nanoseconds ?? .min
-        report.validUntil = (now + lease).nanoseconds
-        report.statusWritableUntil = status.writable ? (node.writableUntil ?? now + lease).nanoseconds : .min
+        report.writableUntil = node.writableUntil ?? .distantPast
+        report.validUntil = now + lease
+        report.statusWritableUntil = status.writable ? node.writableUntil ?? now + lease : .distantPast
         report.state = mine?.state ?? .starting
         report.role = mine?.role ?? .none
         report.replicationState = node.isStreaming ? "streaming" : nil
@@ -178,7 +178,7 @@ final class StatusPublisher {
         report.checks = node.checks
         if report.checks.role == .primary { report.role = .primary }
         let leaseLeft = status.primary == status.node ? status.leaseLeftMilliseconds : nil
-        report.leaseUntil = leaseLeft.map { now.nanoseconds + $0 * 1_000_000 } ?? .min
+        report.leaseUntil = leaseLeft.map { now + .milliseconds($0) } ?? .distantPast
         report.probes = probes
         report.proxy = proxy.map(HTTPReport.ProxyFigures.init)
         report.copied = copied.map { ($0.bytes, $0.total) }

@@ -110,8 +110,6 @@ final class Agent {
         exitCode == 0 && local.node.isReleased ? local.node.document : nil
     }
 
-    static func now() -> Instant { Instant(nanoseconds: BootClock.now()) }
-
     /// Takes one event; those that come up while it is carried out wait for their turn.
     func feed(_ event: NodeEvent) {
         waiting.append(event)
@@ -119,7 +117,7 @@ final class Agent {
         isStepping = true
         while !waiting.isEmpty {
             let next = waiting.removeFirst()
-            for effect in local.node.step(next, at: Agent.now()) { perform(effect) }
+            for effect in local.node.step(next, at: BootClock.now()) { perform(effect) }
         }
         isStepping = false
         follow(local.node)
@@ -143,7 +141,7 @@ final class Agent {
         proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
         helpers.sessionWatch.follow(node.document, accepted: node.linkSecurity)
         if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }
-        publisher.publish(node, at: Agent.now())
+        publisher.publish(node, at: BootClock.now())
         if let document = node.document { credentialFiles.follow(document.credentials) }
         hooks.note(node.roleForOthers, local.configuration, term: node.term)
         reportDifferences(in: node.hard.committed)
@@ -164,7 +162,7 @@ final class Agent {
     func take(_ sample: CheckSample) {
         local.node.take(sample)
         health.readiness.lastChecksumFailure = sampling.lastChecksumFailure.value
-        publisher.publish(local.node, at: Agent.now())
+        publisher.publish(local.node, at: BootClock.now())
         sampleProxy()
     }
 
@@ -213,7 +211,7 @@ final class Agent {
 
     private func rearm(for wake: Instant) {
         if let timer { loop.cancel(timer) }
-        timer = loop.at(wake.nanoseconds) { [unowned self] in
+        timer = loop.at(wake) { [unowned self] in
             timer = nil
             feed(.tick)
         }
@@ -362,7 +360,7 @@ extension Agent: PeerNetworkDelegate {
 
     /// Raises an alarm at most once a minute for each peer, which repeats its message many times a second.
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
-        let now = Agent.now()
+        let now = BootClock.now()
         if let last = misunderstood[peer.name], now - last < Agent.complaintInterval { return }
         if misunderstood.count >= network.limits.guests { misunderstood = [:] }
         misunderstood[peer.name] = now
@@ -377,7 +375,7 @@ extension Agent: PeerNetworkDelegate {
     func tell(_ kind: EventKind, _ level: EventRecord.Level, _ text: String) {
         keep(
             EventRecord(
-                at: Agent.now(), term: local.node.term, member: local.node.settings.member.id,
+                at: BootClock.now(), term: local.node.term, member: local.node.settings.member.id,
                 kind: kind.rawValue, level: level,
                 text: text))
     }

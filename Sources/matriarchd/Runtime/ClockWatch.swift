@@ -13,7 +13,9 @@ struct ClockReading: Codable {
     }
 
     /// See `ClockAgreement`.
-    func offset(from bootClock: Int64) -> Int64 { (milliseconds - bootClock / 1_000_000) / 1000 }
+    func offset(from instant: Instant) -> Int64 {
+        (milliseconds - (instant - Instant.zero).milliseconds) / 1000
+    }
 
     static var ownOffset: Int64 { ClockReading().offset(from: BootClock.now()) }
 }
@@ -30,7 +32,7 @@ final class ClockWatch {
 
     private var agreement = ClockAgreement(own: ClockReading.ownOffset)
     /// When the last round ended; nil while one is under way.
-    private var askedAt: Int64? = 0
+    private var askedAt: Instant? = .zero
     private var isAlarmed = false
 
     init(node: any NodeView, peers: PeerQuestions) {
@@ -59,7 +61,7 @@ final class ClockWatch {
     /// Called after each step of the node, so it must cost next to nothing.
     func follow() {
         let pause = verdict == .agreed && !isAlarmed ? Self.interval : Self.closeInterval
-        guard let askedAt, Deadline.isPast(askedAt + pause.nanoseconds), let document = node.document,
+        guard let askedAt, askedAt.elapsed >= pause, let document = node.document,
             node.settings.member.kind == .data
         else { return }
         self.askedAt = nil
@@ -69,7 +71,7 @@ final class ClockWatch {
             self.askedAt = BootClock.now()
             guard voters.isMajority({ $0 == me || answers[$0] != nil }) else { return }
             let clocks = answers.all.map { (member: $0.member, offset: $0.value.offset(from: $0.arrivedAt)) }
-            agreement.heard(clocks, own: ClockReading.ownOffset, at: Agent.now())
+            agreement.heard(clocks, own: ClockReading.ownOffset, at: BootClock.now())
             announce()
         }
     }
@@ -84,7 +86,7 @@ final class ClockWatch {
                     + "agrees with it: as primary it \(held). Set the clocks, and run chrony on each member"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
-                    + "\(ClockAgreement.settlingTime.components.seconds / 60) minutes it \(held)"
+                    + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes it \(held)"
             }
         guard exchange(&isAlarmed, with: alarm != nil) != (alarm != nil) else { return }
         guard let alarm else {

@@ -51,7 +51,7 @@ final class HealthWatch {
     }
 
     private func look() {
-        let report = report(at: Agent.now())
+        let report = report(at: BootClock.now())
         readiness.look(report)
         let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
         let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
@@ -70,9 +70,9 @@ final class HealthWatch {
         let (session, isSessionExpected) = connection.thread.now
         let (disk, isDiskExpected) = storage.thread.now
         connectionSilence.look(
-            passed: session.passedAt.map(Instant.init(nanoseconds:)), isExpected: isSessionExpected, at: now)
+            passed: session.passedAt, isExpected: isSessionExpected, at: now)
         storageSilence.look(
-            passed: disk.passedAt.map(Instant.init(nanoseconds:)), isExpected: isDiskExpected, at: now)
+            passed: disk.passedAt, isExpected: isDiskExpected, at: now)
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice,

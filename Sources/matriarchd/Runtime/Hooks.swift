@@ -89,7 +89,7 @@ final class Hooks {
     /// Waits for the role hooks that were called, so that they release this node's resources before it exits.
     func finish(_ configuration: Configuration, then: @escaping () -> Void) {
         guard configuration.hookCommand != nil else { return then() }
-        let deadline = BootClock.now() + Hooks.lastCalls * configuration.hookTimeout.nanoseconds
+        let deadline = Deadline.after(configuration.hookTimeout * Hooks.lastCalls)
         do { try roles.submit({}, until: deadline, then: { _ in then() }) } catch { then() }
     }
 
@@ -103,12 +103,12 @@ final class Hooks {
             let (exit, output, error) = try ChildProcess.run(
                 call.command, arguments,
                 environment: ChildProcess.ownEnvironment.merging(call.variables) { $1 },
-                until: began + call.timeout.nanoseconds, captureLimit: 4096)
-            let took = tenths(Double(BootClock.now() - began) / 1_000_000)
+                until: began + call.timeout, captureLimit: 4096)
+            let took = tenths(began.elapsed / .milliseconds(1))
             let lastLines = (output + error).split(separator: "\n").suffix(3).joined(separator: "; ")
             let more = fields + [("ms", took)] + (lastLines.isEmpty ? [] : [("said", lastLines)])
             if exit.isSuccess { return Log.info("the hook was called", more) }
-            let isLate = BootClock.now() - began >= call.timeout.nanoseconds
+            let isLate = began.elapsed >= call.timeout
             Log.warning(isLate ? "the hook timed out and was killed" : "the hook failed: \(exit)", more)
         } catch {
             Log.warning("the hook can't be run: \(error)", fields)

@@ -1,5 +1,6 @@
 import Config
 import Consensus
+import Platform
 import Supervision
 
 /// What the agent's helpers may read of this node, on the control thread. Only `Agent` changes the node.
@@ -49,9 +50,9 @@ final class LocalNode: NodeView {
     var servedEpoch: Term? { node.servedEpoch }
     var life: StateSequence { node.life }
     var checks: Checks { node.checks }
-    func status() -> StatusReport { StatusPublisher.dated(node.status(at: Agent.now())) }
-    func explanation() -> Explanation { node.explanation(at: Agent.now()) }
-    func checkList() -> [MemberCheck] { node.checkList(at: Agent.now()) }
+    func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }
+    func explanation() -> Explanation { node.explanation(at: BootClock.now()) }
+    func checkList() -> [MemberCheck] { node.checkList(at: BootClock.now()) }
     func previewRemoval(of member: MemberID) -> MemberPreview { node.previewRemoval(of: member) }
     func previewDemotion(of member: MemberID) -> MemberPreview { node.previewDemotion(of: member) }
 }

@@ -41,7 +41,7 @@ final class ReadinessWatch {
     /// Calls `done` when the node has the results of a round that begins from now on, or at a timeout.
     func prove(thoroughly: Bool, _ done: @escaping (_ isTried: Bool) -> Void) {
         guard waiters.count < Self.waiterLimit else { return done(false) }
-        waiters.append(Waiter(since: Agent.now(), done: done))
+        waiters.append(Waiter(since: BootClock.now(), done: done))
         probe.follow(plan(), symptom: symptom)
         probe.ask(thoroughly: thoroughly)
     }

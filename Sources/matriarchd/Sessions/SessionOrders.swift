@@ -32,7 +32,7 @@ final class SessionOrders: @unchecked Sendable {
         (self.node, self.loop, self.peers) = (node, loop, peers)
         peers.serve(PeerRequests.keptSessions) { text, reply in
             guard let order = SessionOrder(text) else { return }
-            let deadline = BootClock.now() + order.timeout + Self.margin.nanoseconds / 2
+            let deadline = BootClock.now() + order.timeout + Self.margin / 2
             guard let call = ProxyCall(in: node.configuration.runtimeDirectory, on: loop, until: deadline)
             else {
                 return reply(SessionTally().text)
@@ -65,9 +65,8 @@ final class SessionOrders: @unchecked Sendable {
         _ step: SessionOrder.Step, to members: [MemberID], timeout: Duration,
         _ done: @escaping (SessionTally, _ answered: [MemberID]) -> Void
     ) {
-        let timeout = max(timeout, .zero)
         let epoch = node.document?.currentLineage?.epoch ?? 0
-        let order = SessionOrder(epoch: epoch, step, timeout: timeout.nanoseconds)
+        let order = SessionOrder(epoch: epoch, step, timeout: timeout)
         peers.askAll(members, PeerRequests.keptSessions, order.text, within: timeout + Self.margin) {
             answers in
             var (sum, answered) = (SessionTally(), [MemberID]())
@@ -81,30 +80,30 @@ final class SessionOrders: @unchecked Sendable {
     }
 
     private func giveAndWait(_ step: SessionOrder.Step, timeout: Duration) -> SessionTally {
-        let mailbox = Published<SessionTally?>(nil)
-        loop.post { [self] in
-            give(step, to: step == .survey ? reachable : attentive ?? reachable, timeout: timeout) { [self] in
-                (mailbox.value, attentive) = ($0, $1)
-            }
+        do {
+            return try loop.call(within: timeout + Self.margin * 2) { [self] reply in
+                give(step, to: step == .survey ? reachable : attentive ?? reachable, timeout: timeout) {
+                    self.attentive = $1
+                    reply($0)
+                }
+            } ?? SessionTally()
+        } catch {
+            Log.warning("the proxies get no order for their kept sessions: \(error)")
+            return SessionTally()
         }
-        // The loop does not answer once the agent exits.
-        Deadline.poll(for: max(timeout, .zero) + Self.margin * 2, every: .microseconds(500)) {
-            mailbox.value != nil
-        }
-        return mailbox.value ?? SessionTally()
     }
 }
 
 extension SessionOrders: SessionMover {
     var listenerMark: String { SessionOrder.listenerMark }
 
-    func prepare(until deadline: Int64) {
-        _ = giveAndWait(.survey, timeout: min(Self.surveyTime, .nanoseconds(deadline - BootClock.now())))
+    func prepare(until deadline: Deadline) {
+        _ = giveAndWait(.survey, timeout: min(Self.surveyTime, deadline.remaining))
     }
 
-    func hold(until deadline: Int64) {
+    func hold(until deadline: Deadline) {
         while true {
-            let left = Duration.nanoseconds(deadline - BootClock.now())
+            let left = deadline.remaining
             // The last round is long enough for the transactions that excused sessions have begun.
             let isLast = left < Self.holdTime * 2
             held.value = giveAndWait(.hold, timeout: isLast ? left : Self.holdTime)

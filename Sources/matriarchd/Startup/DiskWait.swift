@@ -14,10 +14,10 @@ final class DiskWait: ControlServerDelegate {
         case stop
     }
 
-    static let interval: Int64 = 500_000_000
+    static let interval = Duration.milliseconds(500)
     private static let rule = "await-mount"
-    /// How often the log repeats why, in nanoseconds.
-    private static let reminderInterval: Int64 = 60_000_000_000
+    /// How often the log repeats why.
+    private static let reminderInterval = Duration.seconds(60)
 
     private let configuration: Configuration
     private let disks: Disks
@@ -29,7 +29,7 @@ final class DiskWait: ControlServerDelegate {
     private var control: ControlServer?
     private var outcome = Outcome.stop
     private var isLooking = false
-    private var toldAt: Int64?
+    private var toldAt: Instant?
 
     init(_ configuration: Configuration, _ disks: Disks, for missing: Disks.Missing) throws {
         (self.configuration, self.disks, self.missing) = (configuration, disks, missing)
@@ -73,7 +73,7 @@ final class DiskWait: ControlServerDelegate {
     private func look() {
         manager.tell("WATCHDOG=1")
         publish()
-        loop.at(BootClock.now() + Self.interval) { [unowned self] in look() }
+        loop.after(Self.interval) { [unowned self] in look() }
         guard !isLooking else { return }
         do {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
@@ -98,7 +98,7 @@ final class DiskWait: ControlServerDelegate {
         let now = BootClock.now()
         var report = HTTPReport(status: status)
         (report.reason, report.checks.reason) = (missing.text, missing.text)
-        report.validUntil = now + 10 * Self.interval
+        report.validUntil = now + Self.interval * 10
         published.value = report
         guard toldAt.map({ now - $0 >= Self.reminderInterval }) ?? true else { return }
         toldAt = now

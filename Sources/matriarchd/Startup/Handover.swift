@@ -18,7 +18,7 @@ struct Handover {
 
     private static func path(_ runtime: String) -> String { runtime + "/handover" }
 
-    static func isTaken(by program: String, until deadline: Int64) throws -> Bool {
+    static func isTaken(by program: String, until deadline: Deadline) throws -> Bool {
         let answer = try ChildProcess.run(program, [question], until: deadline)
         return answer.exit == .status(0) && answer.output == format
     }

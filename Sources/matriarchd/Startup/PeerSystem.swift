@@ -19,7 +19,7 @@ struct PeerSystem {
         }
     }
 
-    private static let timeout = 2
+    private static let timeout = Duration.seconds(2)
     private static let mostBytes = 1 << 20
 
     /// Nil when no peer knows it, as before the primary is adopted.
@@ -36,7 +36,7 @@ struct PeerSystem {
     private func status(of host: String) -> Status? {
         let port = UInt16(clamping: configuration.httpPort)
         guard let address = Resolver.addresses(of: host, port: port).addresses.first,
-            let socket = try? Sockets.connectBlocking(to: address, seconds: Self.timeout)
+            let socket = try? Sockets.connectBlocking(to: address, timeout: Self.timeout)
         else { return nil }
         defer { close(socket) }
         guard case .bytes? = try? Sockets.write(socket, "GET /status HTTP/1.0\r\n\r\n".utf8) else {

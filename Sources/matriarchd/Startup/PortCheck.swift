@@ -23,7 +23,7 @@ struct PortCheck {
     private func require(_ setting: String, _ port: Int) throws(StartError) {
         let end = Deadline.after(PortCheck.timeout)
         while let obstacle = configuration.obstacle(to: setting, port) {
-            guard obstacle.isInUse, BootClock.now() < end else {
+            guard obstacle.isInUse, !end.isPast else {
                 throw StartError("\(obstacle.text): \(obstacle.remedy)")
             }
             Deadline.pause(PortCheck.pollInterval)

@@ -94,7 +94,7 @@ enum Program {
         while case .ok(let configuration, _) = Configuration.read(sources(asked)),
             Disks(configuration, file: asked.path).missing() != nil
         {
-            BootClock.sleep(nanoseconds: DiskWait.interval)
+            Deadline.pause(DiskWait.interval)
         }
     }
 

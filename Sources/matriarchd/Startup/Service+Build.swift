@@ -32,7 +32,7 @@ extension Service {
         let nonce = SecureRandom.seed()
         let node = Node(
             settings: settings, durable: loaded.durable, promise: loaded.promise,
-            sameBoot: loaded.promise != nil, nonce: nonce, seed: SecureRandom.seed(), now: Agent.now())
+            sameBoot: loaded.promise != nil, nonce: nonce, seed: SecureRandom.seed(), now: BootClock.now())
         let reference = AgentReference()
         let keeper = try GuardKeeper(
             loop: loop, program: try configuration.guardProgram(),
@@ -44,7 +44,7 @@ extension Service {
         let poller = try poller(instance, loop, reference)
         let writeProbe = try WriteProbe(instance: instance) { began, error in
             loop.post {
-                reference.agent?.feed(.writeProbed(began.map(Instant.init(nanoseconds:)), error: error))
+                reference.agent?.feed(.writeProbed(began, error: error))
                 if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
             }
         }
@@ -93,7 +93,7 @@ extension Service {
         let manager = try ServiceManager(loop: loop)
         self.manager = manager
         return StatusPublisher(
-            initial: node.status(at: Agent.now()), readyLag: configuration.maximumLagOnFailover,
+            initial: node.status(at: BootClock.now()), readyLag: configuration.maximumLagOnFailover,
             port: UInt16(clamping: configuration.httpPort),
             manager: manager)
     }
@@ -172,10 +172,10 @@ extension Service {
 
     /// Admits one caller per interval, from any thread.
     private final class RateLimiter: Sendable {
-        private let interval: Int64
-        private let next = Atomic<Int64>(.min)
+        private let interval: Duration
+        private let next = Atomic(Instant.distantPast)
 
-        init(every interval: Duration) { self.interval = interval.nanoseconds }
+        init(every interval: Duration) { self.interval = interval }
 
         var admits: Bool {
             let (now, due) = (BootClock.now(), next.load(ordering: .relaxed))

@@ -196,8 +196,8 @@ extension Service {
         let interval = Systemd.watchdogInterval ?? Service.usualWatchdog
         manager?.tell("WATCHDOG=1")
         // A stop takes as long as the switchover and Postgres' shutdown; both are bounded by settings.
-        if isStopping { manager?.tell("EXTEND_TIMEOUT_USEC=\(2 * interval / 1000)") }
-        loop.at(BootClock.now() + interval / 3) { [weak self] in self?.keepWatchdogFed(loop) }
+        if isStopping { manager?.tell("EXTEND_TIMEOUT_USEC=\(interval.milliseconds * 2000)") }
+        loop.after(interval / 3) { [weak self] in self?.keepWatchdogFed(loop) }
     }
 
     /// Shuts down after Postgres has stopped. The guard ends too, the proxy if the agent started it, and
@@ -221,5 +221,5 @@ extension Service {
     /// After this long the checks are answered with whatever is known.
     private static let inspectionTime = Duration.seconds(3)
     /// WatchdogSec= of the package's unit.
-    private static let usualWatchdog: Int64 = 10_000_000_000
+    private static let usualWatchdog = Duration.seconds(10)
 }

@@ -75,7 +75,7 @@ extension Configuration {
             executable: try Sidecar.path(of: "matriarch-guard"), runtimeDirectory: runtimeDirectory,
             dataDirectory: dataDirectory, postgres: postgresProgram)
         if let watchdogDevice, nodeKind == .data {
-            program.watchdog = (watchdogDevice, watchdogTimeout.components.seconds)
+            program.watchdog = (watchdogDevice, watchdogTimeout.wholeSeconds)
         }
         return program
     }

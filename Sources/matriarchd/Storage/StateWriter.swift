@@ -10,8 +10,8 @@ final class StateWriter: Sendable {
         var isOver = false
     }
 
-    /// How long a failed write waits before it is tried again, in nanoseconds.
-    private static let retry: Int64 = 500_000_000
+    /// How long a failed write waits before it is tried again.
+    private static let retry = Duration.milliseconds(500)
 
     private let pending = Mutex(Pending())
     private let signal: MessageQueue<Void>
@@ -95,7 +95,7 @@ final class StateWriter: Sendable {
         note(failure)
         guard failure != nil else { return tell(.done(token)) }
         pending.withLock { if $0.newest == nil { $0.newest = (state, token) } }
-        BootClock.sleep(nanoseconds: StateWriter.retry)
+        Deadline.pause(StateWriter.retry)
         _ = signal.push(())
     }
 }

@@ -10,7 +10,6 @@ final class CatalogArchiveLink: @unchecked Sendable {
     private static let pieceTimeout = Duration.seconds(3)
     /// A piece is asked for so often before its member counts as lost.
     private static let attempts = 4
-    private static let pollInterval = Duration.milliseconds(1)
 
     private struct Failure: Error, CustomStringConvertible {
         let description: String
@@ -34,25 +33,19 @@ final class CatalogArchiveLink: @unchecked Sendable {
     /// This call waits and must not run on the control thread.
     @Sendable func fetch(from member: MemberID, _ piece: CatalogArchivePiece) throws -> [UInt8] {
         for _ in 0..<Self.attempts {
-            guard let answer = ask(member, piece) else { continue }
+            guard let answer = try ask(member, piece) else { continue }
             if let bytes = answer.bytes { return Array(bytes) }
             throw Failure(description: "\(member) does not send the upgrade's files: \(answer.error ?? "")")
         }
         throw Failure(description: "\(member) does not answer the request for the upgrade's files")
     }
 
-    private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) -> Answer? {
-        // Empty when the member was silent; nil until that is known.
-        let mailbox = Published<[Answer]?>(nil)
-        loop.post { [self] in
+    private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) throws -> Answer? {
+        try loop.call(within: Self.pieceTimeout * 2) { [self] (reply: @escaping ([Answer]) -> Void) in
             peers.askAll([member], PeerRequests.upgradeFile, piece, within: Self.pieceTimeout) {
-                mailbox.value = $0.all.map(\.value)
+                reply($0.all.map(\.value))
             }
-        }
-        // The loop does not answer once the agent exits.
-        let deadline = Deadline.after(Self.pieceTimeout * 2)
-        while mailbox.value == nil, !Deadline.isPast(deadline) { Deadline.pause(Self.pollInterval) }
-        return mailbox.value?.first
+        }?.first
     }
 
     private func read(_ piece: CatalogArchivePiece, _ reply: @escaping (Answer) -> Void) {

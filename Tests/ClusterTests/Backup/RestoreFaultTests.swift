@@ -80,7 +80,7 @@ extension RealPostgres {
                 standardOutput: .discard, standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)
             let server = try postmaster(in: directory, stage.cluster)
             try command.signal(SIGINT)
-            #expect(command.wait(until: BootClock.now() + 60_000_000_000) == .status(1))
+            #expect(command.wait(until: .after(.seconds(60))) == .status(1))
             #expect(command.captured(.error).contains("interrupted"))
             #expect(!Processes.isAlive(server) && !Files.exists(directory))
         }

@@ -49,7 +49,7 @@ final class PgBouncer {
 
     func pgbench(_ options: [String]) throws {
         let run = try start(options)
-        let exit = run.wait(until: BootClock.now() + 120_000_000_000)
+        let exit = run.wait(until: .after(.seconds(120)))
         #expect(exit == .status(0), "\(run.captured(.error))")
     }
 }

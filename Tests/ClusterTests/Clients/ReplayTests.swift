@@ -44,7 +44,7 @@ extension RealPostgres {
             defer {
                 for process in started {
                     try? process.signal(SIGTERM)
-                    _ = process.wait(until: BootClock.now() + 10_000_000_000)
+                    _ = process.wait(until: .after(.seconds(10)))
                 }
             }
             try cluster.until("the applications answer", within: Arena.timeout) {

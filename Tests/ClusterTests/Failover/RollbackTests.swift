@@ -11,7 +11,7 @@ extension RealPostgres {
         /// Keeps owner and mode.
         private func copy(_ names: [String], from: String, to: String) throws {
             let words = ["-p"] + names.map { "\(from)/\($0)" } + [to]
-            let deadline = BootClock.now() + 10_000_000_000
+            let deadline = BootClock.now() + .seconds(10)
             let (exit, _, error) = try ChildProcess.run("/bin/cp", words, until: deadline)
             #expect(exit.isSuccess, "\(error)")
         }

@@ -78,7 +78,7 @@ final class LaboratoryProcess {
     }
 
     func waitForEnd() throws -> ChildProcess.Exit {
-        guard let exit = child.wait(until: BootClock.now() + 60_000_000_000) else {
+        guard let exit = child.wait(until: .after(.seconds(60))) else {
             throw LabError("matriarch-lab (pid \(pid)) still runs")
         }
         return exit

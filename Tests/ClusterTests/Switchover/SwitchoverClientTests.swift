@@ -126,7 +126,7 @@ extension RealPostgres {
             }
             try old.order("switchover")
             try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
-            let exit = load.wait(until: BootClock.now() + 90_000_000_000)
+            let exit = load.wait(until: .after(.seconds(90)))
             #expect(exit == .status(0), "\(load.captured(.error))\(beside.log())\(old.log())")
             let report = load.captured(.output)
             // The pgbench of 14 counts no failures: any error aborts its client, and it exits with 2.

@@ -105,7 +105,7 @@ final class Cluster {
         let member = self[id]
         let local = member.local(now)
         guard let effects = member.raft?.step(event, at: local) else { return }
-        let nextWake = member.raft?.nextWake ?? .distantFuture
+        let nextWake = member.raft?.nextWake ?? .never
         invariant(nextWake > local, "\(id) wants to be woken at \(nextWake), but it is \(local)")
         member.wakeAt = member.world(nextWake)
         for effect in effects { carryOut(effect, id) }
@@ -193,7 +193,7 @@ final class Cluster {
 
     /// When the next thing happens by itself; `delivering` false leaves messages in flight.
     private func nextInstant(delivering: Bool) -> Instant {
-        var next = Instant.distantFuture
+        var next = Instant.never
         for appointment in appointments { next = min(next, appointment.at) }
         if delivering { for envelope in inFlight { next = min(next, envelope.dueAt) } }
         for member in all {

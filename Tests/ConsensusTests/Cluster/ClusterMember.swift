@@ -8,7 +8,7 @@ final class ClusterMember {
     var raft: Raft<TestDocument>?
 
     /// When the agent wants its next step, on the world's clock.
-    var wakeAt = Instant.distantFuture
+    var wakeAt = Instant.never
 
     /// The boot clock: its value at the start of the world, and by how many millionths it runs fast.
     var clockOffset: Duration = .zero
@@ -56,7 +56,7 @@ final class ClusterMember {
 
     /// The first instant of the world at which this member's clock shows `local` or later.
     func world(_ local: Instant) -> Instant {
-        if local == .distantFuture { return .distantFuture }
+        if local == .never { return .never }
         let target = local - clockOffset
         var guess = Instant(
             nanoseconds: Int64(Double(target.nanoseconds) / (1 + Double(clockError) * 1e-6)))

@@ -3,7 +3,7 @@ import Consensus
 /// How events look in scripts and traces: one line each, members and terms by name.
 enum TraceText {
     static func time(_ instant: Instant) -> String {
-        instant == .distantFuture ? "never" : seconds(instant.nanoseconds)
+        instant == .never ? "never" : seconds(instant.nanoseconds)
     }
 
     static func duration(_ duration: Duration) -> String { seconds(duration.nanoseconds) }

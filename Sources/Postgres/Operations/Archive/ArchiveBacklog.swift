@@ -52,7 +52,7 @@ struct ArchiveBacklog {
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"
     }
 
-    mutating func work(from known: LSN?, until end: Int64) throws {
+    mutating func work(from known: LSN?, until end: Deadline) throws {
         let start = known ?? localStart
         // Older history files are missing if the archive began later than they did. Where the archive can be
         // asked, that is cheap to mend.
@@ -64,7 +64,7 @@ struct ArchiveBacklog {
         try unblockArchiver(needing: Set(files.map(\.name)))
         var isTopArchived = true
         for file in files where !memory.settled.contains(file.name) {
-            if Deadline.isPast(end) {
+            if end.isPast {
                 hasWorkLeft = true
             } else if failures.count < Self.mostFailures, isTopArchived || file.kind != .placeholder,
                 try settle(file)
@@ -162,7 +162,7 @@ struct ArchiveBacklog {
     private mutating func giveUp(on file: InheritedWAL.File) -> Bool {
         let end = memory.siblingsAwaitedUntil ?? Deadline.after(Self.siblingTimeout)
         memory.siblingsAwaitedUntil = end
-        guard file.kind != .segment || others.siblings.isEmpty || Deadline.isPast(end) else {
+        guard file.kind != .segment || others.siblings.isEmpty || end.isPast else {
             hasWorkLeft = true
             return false
         }

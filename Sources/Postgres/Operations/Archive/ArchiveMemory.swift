@@ -1,3 +1,4 @@
+internal import Platform
 internal import Supervision
 
 /// What one `ArchiveRound` leaves for the next. Without it a round only repeats work.
@@ -25,11 +26,11 @@ struct ArchiveMemory: Sendable {
     /// The time for one file. It doubles when it runs out, so that a slow archive is served too.
     var fileLimit = Duration.seconds(30)
     /// The first file that waits for the archiver, and since when it is the first.
-    var head: (name: String, since: Int64)?
+    var head: (name: String, since: Instant)?
     /// Why an operator's command has failed on a file, and until when that is not asked again.
-    var cause: (name: String, text: String, until: Int64)?
+    var cause: (name: String, text: String, until: Deadline)?
     /// Until then a segment that is not here may still come from a member that is about to follow.
-    var siblingsAwaitedUntil: Int64?
+    var siblingsAwaitedUntil: Deadline?
     private var refusals: [String: Refusal] = [:]
     private var failures = Archiver.Failures()
 

@@ -50,7 +50,7 @@ struct Archiver {
         return try verdict.get()
     }
 
-    private func awaitVerdict(on name: String, after before: Failures, until end: Int64) throws
+    private func awaitVerdict(on name: String, after before: Failures, until end: Deadline) throws
         -> ArchiveVerdict
     {
         try wake()
@@ -62,7 +62,7 @@ struct Archiver {
             if now.count >= before.count + Self.attempts {
                 return now.lastFile == name ? .refused : .failed("archive_library fails")
             }
-            if Deadline.isPast(end) { throw ArchiveCommand.TimedOut() }
+            if end.isPast { throw ArchiveCommand.TimedOut() }
             Deadline.pause(Deadline.rest(since: began, within: .milliseconds(5) ... .milliseconds(50)))
         }
         return .archived

@@ -43,7 +43,7 @@ struct LeftoverWAL {
     private func setting(_ name: String) throws -> String {
         let arguments =
             try ["-D", context.instance.dataDirectory] + context.settings.arguments + ["-C", name]
-        let value = try context.instance.run("postgres", arguments, limit: 10)
+        let value = try context.instance.run("postgres", arguments, timeout: .seconds(10))
         return String(value.hasSuffix("\n") ? value.dropLast() : value[...])
     }
 }

@@ -27,7 +27,7 @@ struct OwnWAL {
         memory.saw(failures, isOnOwnFile: !isInherited)
         let before = memory.head
         memory.head = survey.ready.first.map {
-            ($0, $0 == before?.name ? before?.since ?? 0 : BootClock.now())
+            ($0, $0 == before?.name ? before?.since ?? .zero : BootClock.now())
         }
         guard let head = memory.head else { return survey }
         let own = survey.ready.filter { $0.utf8.count == 24 && !primary.inherited.includes($0) }
@@ -37,7 +37,7 @@ struct OwnWAL {
             let cause = isInherited ? nil : try cause(ofFailureOn: name, &memory)
             survey.failure = "\(means) fails on \(name)" + (cause.map { ": \($0)" } ?? "")
             if isInherited { survey.blocker = name }
-        } else if BootClock.now() - head.since >= timeout.nanoseconds {
+        } else if head.since.elapsed >= timeout {
             survey.failure = "\(head.name) has been waiting for \(timeout) or more: the archive hangs"
         }
         // An archiver that has given up would sleep for a minute.
@@ -51,7 +51,7 @@ struct OwnWAL {
         let (subject, script) = (primary.subject, context.instance.pushScript)
         guard subject.library.isEmpty else { return "see `journalctl -u matriarch-guard`" }
         if subject.command == script.archiveCommand { return script.lastError }
-        let isKnown = memory.cause.map { $0.name == name && !Deadline.isPast($0.until) } ?? false
+        let isKnown = memory.cause.map { $0.name == name && !$0.until.isPast } ?? false
         if !isKnown, try primary.archiver.isResting() {
             let command = ArchiveCommand(text: subject.command, context: context, limit: memory.fileLimit)
             let text = try command.failure(on: name)

@@ -63,7 +63,7 @@ struct CatalogNeeds {
 
     /// Which of them are in use would take a session in every database. `matriarch doctor` has those.
     private func extensions() throws -> [Lack] {
-        guard let answer = try? instance.run("pg_config", ["--sharedir"], limit: 20),
+        guard let answer = try? instance.run("pg_config", ["--sharedir"], timeout: .seconds(20)),
             let here = try? Files.list(answer.prefix { !$0.isNewline } + "/extension")
         else { return [] }
         let question = "select name from pg_available_extensions() order by name"

@@ -37,9 +37,9 @@ struct CloneNeeds {
             if text != told { context.tell(.progress(text)) }
             if context.verified.isNews("clone", text) { context.note("nothing is copied yet: \(text)") }
             told = text
-            if Deadline.isPast(end) { throw PostgresError.refused(doing, "still \(text)") }
+            if end.isPast { throw PostgresError.refused(doing, "still \(text)") }
             let next = Deadline.after(Self.interval)
-            while !Deadline.isPast(next) {
+            while !next.isPast {
                 try context.cancellation.check(doing)
                 Deadline.pause(.milliseconds(50))
             }

@@ -43,7 +43,7 @@ struct OwnFiles {
     private var refusal: String? {
         do {
             _ = try instance.run(
-                "postgres", ["-D", instance.dataDirectory, "-C", "data_directory"], limit: 20)
+                "postgres", ["-D", instance.dataDirectory, "-C", "data_directory"], timeout: .seconds(20))
             return nil
         } catch { return "\(error)" }
     }

@@ -1,3 +1,4 @@
+internal import Platform
 package import Supervision
 
 /// The comment on the agent's role: which password of the operator's role was set last, and whether `attach`
@@ -21,7 +22,8 @@ package enum RoleMarker {
     static func isMarker(_ comment: String?) -> Bool { comment?.hasPrefix(head) == true }
 
     /// For a session that has no access to the cluster's document.
-    static func isolatesApplications(by session: Session, until deadline: Int64) throws(PostgresError) -> Bool
+    static func isolatesApplications(by session: Session, until deadline: Deadline) throws(PostgresError)
+        -> Bool
     {
         let comments = try session.query(
             "select shobj_description(oid, 'pg_authid') from pg_roles where rolsuper", until: deadline)

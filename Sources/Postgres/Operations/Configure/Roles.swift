@@ -218,7 +218,7 @@ struct KeptPasswords: Hashable, Sendable {
     let password: String
     private let verifier: String?
 
-    init(_ credentials: Credentials, _ session: Session, until deadline: Int64) throws(PostgresError) {
+    init(_ credentials: Credentials, _ session: Session, until deadline: Deadline) throws(PostgresError) {
         password = credentials.replicationPassword
         verifier = try session.query(
             "select rolpassword from pg_authid where rolname = $1", [credentials.replicationRole],

@@ -86,7 +86,7 @@ struct SyncStandbysInForce: Hashable, Sendable {
     /// Any later reload may have brought another value and then the old one again.
     private let loaded: String
 
-    init(_ session: Session, until deadline: Int64) throws(PostgresError) {
+    init(_ session: Session, until deadline: Deadline) throws(PostgresError) {
         let row = try session.query(
             """
             select current_setting('synchronous_standby_names'), pg_postmaster_start_time(),

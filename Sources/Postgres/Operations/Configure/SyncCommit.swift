@@ -142,7 +142,7 @@ struct SyncCommit {
                 probe = try openProbe()
             }
             try context.cancellation.check(Self.doing)
-            guard !Deadline.isPast(limit) else {
+            guard !limit.isPast else {
                 throw PostgresError.refused(
                     Self.doing, "commits do not wait for standbys yet: Postgres is busy with a checkpoint")
             }
@@ -162,8 +162,8 @@ struct SyncCommit {
     }
 
     /// Whether the commit under way on `probe` waits for standbys; false when it came to its end instead.
-    private func isSeenWaiting(_ probe: Session, _ watcher: Session, until limit: Int64) throws -> Bool {
-        while !Deadline.isPast(limit) {
+    private func isSeenWaiting(_ probe: Session, _ watcher: Session, until limit: Deadline) throws -> Bool {
+        while !limit.isPast {
             let row = try watcher.query(
                 "select coalesce(wait_event, ''), state from pg_stat_activity where pid = $1",
                 [String(probe.backend)], until: context.deadline
@@ -212,7 +212,7 @@ struct SyncCommit {
         var earlier = try sendersBehind(session, values, after: .zero)
         var late = try sendersBehind(session, values)
         // A row differs from its earlier one by the position that the standby has flushed.
-        while waitsForBacklog, !late.allSatisfy(earlier.contains), !Deadline.isPast(limit) {
+        while waitsForBacklog, !late.allSatisfy(earlier.contains), !limit.isPast {
             try context.cancellation.check(Self.doing)
             (earlier, late) = (late, try sendersBehind(session, values))
         }
@@ -295,7 +295,7 @@ struct SyncCommit {
         }
         var old = Set(try statements())
         let limit = Deadline.after(Self.statementTimeout)
-        while !old.isEmpty, !Deadline.isPast(limit) {
+        while !old.isEmpty, !limit.isPast {
             try context.cancellation.check(Self.doing)
             Deadline.pause(Self.statementPollInterval)
             old.formIntersection(try statements())

@@ -91,7 +91,9 @@ struct TLSInstaller {
         let certificate = SettingLine.operatorValues(in: files.settings)["ssl_cert_file"] ?? files.server
         let port = UInt16(clamping: instance.port)
         return SocketAddress.listening(on: instance.listenAddresses, port: port).contains { address in
-            guard let socket = try? Sockets.connectBlocking(to: address, seconds: 2) else { return false }
+            guard let socket = try? Sockets.connectBlocking(to: address, timeout: .seconds(2)) else {
+                return false
+            }
             defer { close(socket) }
             return CertificateCheck.isServed(on: socket, certificate: certificate, authorities: files.trusted)
         }

@@ -19,7 +19,8 @@ struct DiskSurvey {
         let shown = kinds.filter { $0.size >= Self.leastBytes }
             .sorted { ($0.grown, $0.size) > ($1.grown, $1.size) }
         let parts = try shown.map { kind, grown, size in
-            let rate = Double(grown) * 60e9 / Double(max(now.takenAt - before.takenAt, 1))
+            let rate =
+                Double(grown) * (Duration.seconds(60) / max(now.takenAt - before.takenAt, .nanoseconds(1)))
             let growth = grown == 0 ? "" : ", growing by \(Int64(rate) >> 20) MB a minute"
             return "\(kind.rawValue) \(size >> 20) MB\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
         }

@@ -69,7 +69,7 @@ package struct SlotCopies {
     ///
     /// - Parameter limit: the deadline for all steps together.
     /// - Returns: the error of the first slot that could not be advanced; the others are still tried.
-    func advance(_ steps: [SlotCare.Advance], until limit: Int64? = nil) -> PostgresError? {
+    func advance(_ steps: [SlotCare.Advance], until limit: Deadline? = nil) -> PostgresError? {
         var failure: PostgresError?
         var open: (database: String, session: Session)?
         for step in steps.sorted(by: { ($0.database, $0.slot) < ($1.database, $1.slot) }) {
@@ -83,7 +83,7 @@ package struct SlotCopies {
                 }
                 let end = limit ?? Deadline.after(Self.advanceTimeout)
                 // A statement that nobody waits for any more would keep the slot from its consumer.
-                let milliseconds = max(1, (end - BootClock.now()) / 1_000_000)
+                let milliseconds = max(1, end.remaining.milliseconds)
                 _ = try session.query("set statement_timeout = \(milliseconds)", until: context.deadline)
                 _ = try session.query(
                     """

@@ -1,3 +1,4 @@
+internal import Platform
 internal import Supervision
 
 /// Reads which logical slots exist on this server, for reports (protocol: Logical slots).
@@ -37,7 +38,7 @@ struct SlotInventory {
 
     /// Reads the catalog horizons held for standbys first, and the slots afterwards, because only a slot that
     /// was read later proves a copy.
-    func primarySlots(_ session: Session, until limit: Int64) throws -> SlotReport {
+    func primarySlots(_ session: Session, until limit: Deadline) throws -> SlotReport {
         let era = try session.query(
             """
             select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) || '/'
@@ -75,7 +76,7 @@ struct SlotInventory {
 
     /// Columns that older versions lack are read through JSON. A slot that is being created is left out.
     private func logicalSlots(
-        _ session: Session, isStandby: Bool, until limit: Int64
+        _ session: Session, isStandby: Bool, until limit: Deadline
     ) throws -> [LogicalSlot] {
         try session.query(
             """

@@ -26,12 +26,12 @@ final class SourcePortWatch: Sendable {
     private struct State {
         var plan: SourceSurvey?
         /// Nil while no thread runs.
-        var wantedUntil: Int64?
+        var wantedUntil: Deadline?
         var port = SourceView.Port()
         var host: SourceLogin.Host?
         /// The thread is to log in at `host`, also without a stream from there.
         var isLoginDue = false
-        var knownUntil: Int64 = 0
+        var knownUntil = Deadline.zero
     }
 
     private typealias Stream = (receiver: ProcessHandle, upstream: Upstream)
@@ -77,14 +77,14 @@ final class SourcePortWatch: Sendable {
     private func lapse(_ reason: String) { state.withLock { $0.port.lapse = $0.port.lapse ?? reason } }
 
     private func checkGap() {
-        guard Deadline.isPast(state.withLock { $0.knownUntil }) else { return }
+        guard state.withLock({ $0.knownUntil.isPast }) else { return }
         lapse("its primary's port was out of sight for more than a second")
     }
 
     private func noteKnown() { state.withLock { $0.knownUntil = Deadline.after(Self.longestGap) } }
 
     private var isUnbroken: Bool {
-        state.withLock { $0.port.lapse == nil && !Deadline.isPast($0.wantedUntil ?? 0) }
+        state.withLock { $0.port.lapse == nil && $0.wantedUntil?.isPast == false }
     }
 
     // MARK: the thread
@@ -92,7 +92,7 @@ final class SourcePortWatch: Sendable {
     /// Nil ends the thread.
     private func nextPlan() -> SourceSurvey? {
         state.withLock { state in
-            if Deadline.isPast(state.wantedUntil ?? 0) { (state.wantedUntil, state.plan) = (nil, nil) }
+            if state.wantedUntil?.isPast != false { (state.wantedUntil, state.plan) = (nil, nil) }
             return state.plan
         }
     }
@@ -185,7 +185,7 @@ final class SourcePortWatch: Sendable {
         }
         let end = Deadline.after(Self.longestLogin)
         while isUnbroken {
-            let isOver = Deadline.isPast(end)
+            let isOver = end.isPast
             let stream = isOver ? try findStream(from: [upstream], local) : nil
             if session.wait(for: Int16(POLLIN), until: Deadline.after(Self.interval)) { break }
             noteKnown()
@@ -216,7 +216,7 @@ final class SourcePortWatch: Sendable {
     private func answer(on fd: Int32) throws(SystemError) -> Answer {
         let deadline = Deadline.after(Self.answerTimeout)
         while !isReady(fd, for: POLLIN, within: Self.interval) {
-            if Deadline.isPast(deadline) { return .open }
+            if deadline.isPast { return .open }
             checkGap()
             noteKnown()
         }

@@ -11,7 +11,7 @@ struct SurveySource {
 
     typealias Answer = (upstream: Upstream, session: Session, server: SourceView.Server)
     private static let timeout = Duration.seconds(3)
-    private var deadline: Int64 { Deadline.after(Self.timeout) }
+    private var deadline: Deadline { Deadline.after(Self.timeout) }
 
     func run() throws -> SourceView {
         let watch = try SourcePortWatch.renewed(for: plan, instance)
@@ -83,12 +83,12 @@ struct SurveySource {
             let isBrokenOff = [.unreachable, .lost, .server(SQLState("57P01"))].contains(error.kind)
             guard isBrokenOff, tries > 1 else { throw error }
             Deadline.pause(.milliseconds(20))
-            return try askIfListening(upstream, tries: Deadline.isPast(isQuickUntil) ? 1 : tries - 1)
+            return try askIfListening(upstream, tries: isQuickUntil.isPast ? 1 : tries - 1)
         }
     }
 
     static func ask(_ upstream: Upstream, from instance: PostgresInstance) throws(PostgresError) -> Answer {
-        var deadline: Int64 { Deadline.after(timeout) }
+        var deadline: Deadline { Deadline.after(timeout) }
         var asking = upstream
         asking.applicationName = "matriarch_survey"
         let session = try asking.replicationSession(from: instance, until: deadline)

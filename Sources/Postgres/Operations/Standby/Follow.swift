@@ -88,7 +88,7 @@ struct Follow {
         while report?.gate == .closed, report?.hasReplayedAll != true {
             // A standby with a backlog makes progress, and one that is delayed on purpose reports that.
             let mayReadAPiece = first != nil && report?.replayed == first && report?.unpromotable == nil
-            if Deadline.isPast(mayReadAPiece ? long : brief) { break }
+            if (mayReadAPiece ? long : brief).isPast { break }
             try context.cancellation.check("waiting for replay")
             try RunningStandby(context: context).clearReplay(report, &nextSweep)
             Deadline.pause(.milliseconds(20))

@@ -19,7 +19,7 @@ struct Freeze {
         let began = BootClock.now()
         let deadline = Deadline.after(RunningStandby.settleTimeout)
         var nextSweep = BootClock.now()
-        while !Deadline.isPast(deadline), postmaster.isRunning {
+        while !deadline.isPast, postmaster.isRunning {
             let report = context.statusQuery.look()
             if report?.settled != nil, !(wasShut && report?.isReplayHeldUp == true) { return }
             try standby.clearReplay(report, &nextSweep)

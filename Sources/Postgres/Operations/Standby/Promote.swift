@@ -58,7 +58,7 @@ struct Promote {
         let limit = Deadline.after(Self.promotionTimeout)
         while Files.exists(instance.standbySignal) || !context.acceptsSessions() {
             try context.cancellation.check(doing)
-            guard postmaster.isRunning, !Deadline.isPast(limit) else {
+            guard postmaster.isRunning, !limit.isPast else {
                 throw PostgresError.refused(doing, "Postgres did not become a primary")
             }
             Deadline.pause(.milliseconds(20))
@@ -84,31 +84,27 @@ struct Promote {
     private func awaitPromotion(
         _ session: Session, from end: LSN, _ doing: String, in context: OperationContext
     ) throws {
-        var deadline = Deadline.after(Self.promotionTimeout)
         var (nextSweep, nextProgress) = (
             Deadline.after(RunningStandby.sessionTimeout), Deadline.after(Self.progressInterval)
         )
-        var replayed: LSN?
-        while true {
+        let isPromoted = try Wait.run(Self.promotionTimeout, every: .milliseconds(2)) { wait -> Bool? in
             let row = try session.query(
-                "select pg_is_in_recovery(), pg_last_wal_replay_lsn()", until: deadline
+                "select pg_is_in_recovery(), pg_last_wal_replay_lsn()", until: wait.deadline
             ).first
-            if row?.first == "f" { return }
-            if let now = row?.last?.flatMap({ LSN($0) }), now != replayed {
-                replayed = now
-                deadline = Deadline.after(Self.promotionTimeout)
-            }
-            if Deadline.isPast(deadline) { throw PostgresError(.timedOut, doing) }
-            if Deadline.isPast(nextSweep) {
+            if row?.first == "f" { return true }
+            let replayed = row?.last?.flatMap { LSN($0) }
+            wait.progress(to: replayed)
+            if nextSweep.isPast {
                 try RunningStandby(context: context).endClientSessions(session)
                 nextSweep = Deadline.after(RunningStandby.sessionTimeout)
             }
-            if let replayed, Deadline.isPast(nextProgress) {
+            if let replayed, nextProgress.isPast {
                 context.tell(.progress("\(replayed.behind(end) >> 20) MB left to replay"))
                 nextProgress = Deadline.after(Self.progressInterval)
             }
-            Deadline.pause(.milliseconds(2))
+            return nil
         }
+        if isPromoted == nil { throw PostgresError(.timedOut, doing) }
     }
 
     /// Reads from Postgres's own history file which timeline the server is on and where it left its parent.

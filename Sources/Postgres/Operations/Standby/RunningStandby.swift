@@ -28,8 +28,8 @@ struct RunningStandby {
     }
 
     /// Ends all client sessions when one of them holds replay up.
-    func clearReplay(_ report: PostgresReport?, _ nextSweep: inout Int64) throws {
-        guard report?.isReplayHeldUp == true, Deadline.isPast(nextSweep) else { return }
+    func clearReplay(_ report: PostgresReport?, _ nextSweep: inout Instant) throws {
+        guard report?.isReplayHeldUp == true, nextSweep.isPast else { return }
         try endClientSessions(try context.statusQuery.connected(until: Deadline.after(Self.settleTimeout)))
         nextSweep = Deadline.after(Self.sessionTimeout)
     }

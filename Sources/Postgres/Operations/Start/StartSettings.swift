@@ -79,7 +79,9 @@ struct StartSettings {
     /// The value that Postgres would start with now.
     func settingAtStart(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + context.settings.arguments + ["-C", name]
-        do { return try instance.run("postgres", arguments, limit: 10).filter { !$0.isWhitespace } } catch {
+        do {
+            return try instance.run("postgres", arguments, timeout: .seconds(10)).filter { !$0.isWhitespace }
+        } catch {
             throw PostgresError.refused("reading the settings", PostgresInstance.errorMessage(in: "\(error)"))
         }
     }

@@ -39,7 +39,7 @@ struct TrialStart {
             let report = context.statusQuery.look()
             let isUp =
                 report?.state == .primary || report?.hasReplayedAll == true || report?.awaitsLog == true
-            if isUp || Deadline.isPast(limit) || context.cancellation.isCancelled {
+            if isUp || limit.isPast || context.cancellation.isCancelled {
                 try Shutdown(context: context).stop(Self.trialTimeout)
                 return nil
             }

@@ -23,9 +23,9 @@ struct Drain {
         // A session that was idle for long may have been ended, so this opens another.
         _ = context.statusQuery.look()
         do {
-            while !Deadline.isPast(end), !context.cancellation.isCancelled {
-                guard try clientsLeft(sendingAway: Deadline.isPast(graceEnd), until: end) > 0 else { return }
-                let isQuick = Deadline.isPast(graceEnd) && !Deadline.isPast(quickEnd)
+            while !end.isPast, !context.cancellation.isCancelled {
+                guard try clientsLeft(sendingAway: graceEnd.isPast, until: end) > 0 else { return }
+                let isQuick = graceEnd.isPast && !quickEnd.isPast
                 Deadline.pause(isQuick ? Self.quickInterval : Self.interval)
             }
             context.note(
@@ -37,7 +37,7 @@ struct Drain {
     }
 
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
-    private func clientsLeft(sendingAway: Bool, until end: Int64) throws(PostgresError) -> Int {
+    private func clientsLeft(sendingAway: Bool, until end: Deadline) throws(PostgresError) -> Int {
         let mark = context.sessionMover?.listenerMark.replacing(scalar: "'", with: "''")
         let question = """
             select count(*),

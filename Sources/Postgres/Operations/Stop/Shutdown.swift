@@ -22,7 +22,7 @@ struct Shutdown {
             _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: milliseconds))
             var stragglers = Stragglers(instance: context.instance, postmaster: pid, dispensable: dispensable)
             try awaitEnd(hurrying: &stragglers, until: Deadline.after(bound + Self.killTimeout))
-            if BootClock.now() - begun >= bound.nanoseconds, !stragglers.left.isEmpty {
+            if begun.elapsed >= bound, !stragglers.left.isEmpty {
                 let names = stragglers.left.joined(separator: ", ")
                 context.note(
                     "Postgres did not stop within \(milliseconds) ms and was killed; processes "
@@ -48,7 +48,7 @@ struct Shutdown {
         }
     }
 
-    private func replicas(until limit: Int64) throws(PostgresError) -> Session.Rows {
+    private func replicas(until limit: Deadline) throws(PostgresError) -> Session.Rows {
         let question = "select pid, application_name from pg_stat_replication"
         // Clients are waiting already. The open session spares them a login, unless somebody has ended it.
         if let rows = try? context.statusQuery.connected(until: limit).query(question, until: limit) {
@@ -58,17 +58,17 @@ struct Shutdown {
         return try context.statusQuery.connected(until: limit).query(question, until: limit)
     }
 
-    private func awaitEnd(hurrying stragglers: inout Stragglers, until deadline: Int64) throws {
+    private func awaitEnd(hurrying stragglers: inout Stragglers, until deadline: Deadline) throws {
         var nextLook = Deadline.after(Stragglers.gracePeriod)
         let postmaster = try ProcessTable.entry(stragglers.postmaster).flatMap { try ProcessHandle($0) }
         while try context.guardEndpoint.state().postmaster != nil {
-            guard !Deadline.isPast(deadline) else {
+            guard !deadline.isPast else {
                 throw PostgresError(
                     .timedOut, "stopping Postgres",
                     "some of its processes can't be killed: check the disk and dmesg")
             }
             stragglers.leaveBehind()
-            if Deadline.isPast(nextLook) {
+            if nextLook.isPast {
                 for text in stragglers.hurry() { context.note(text) }
                 nextLook = Deadline.after(Stragglers.interval)
             }

@@ -13,9 +13,9 @@ struct Stragglers {
     /// The titles of the processes that were left at the last poll.
     private(set) var left: [String] = []
     private var isWritten = false
-    private var titles: [Int32: (title: String, since: Int64)] = [:]
+    private var titles: [Int32: (title: String, since: Instant)] = [:]
     /// When each process was asked to end.
-    private var hurried: [Int32: Int64] = [:]
+    private var hurried: [Int32: Instant] = [:]
     /// Walsenders that are ended as soon as that does no harm.
     private var dispensable: [ProcessTable.Entry]
     private var nextGlance = Deadline.after(Stragglers.glance)
@@ -31,14 +31,14 @@ struct Stragglers {
     static let interval = Duration.milliseconds(250)
     static let glance = Duration.milliseconds(100)
     /// How long a walsender may send nothing, and then not end.
-    private static let stall: Int64 = 1_000_000_000
+    private static let stall = Duration.seconds(1)
 
     /// Ends the dispensable walsenders once the shutdown checkpoint is written.
     ///
     /// They are not ended earlier, because the checkpoint waits for every walsender, and one with a slow link
     /// takes long to close.
     mutating func leaveBehind() {
-        guard !dispensable.isEmpty, Deadline.isPast(nextGlance) else { return }
+        guard !dispensable.isEmpty, nextGlance.isPast else { return }
         nextGlance = Deadline.after(Self.glance)
         guard hasShutdownCheckpoint else { return }
         for sender in dispensable {
@@ -111,7 +111,7 @@ struct Stragglers {
     }
 
     private func isDeaf(_ sender: ProcessTable.Entry) -> Bool {
-        hurried[sender.pid].map { BootClock.now() - $0 >= Self.stall } ?? false
+        hurried[sender.pid].map { $0.elapsed >= Self.stall } ?? false
     }
 
     private func send(_ number: Int32, to process: ProcessTable.Entry) {

@@ -9,7 +9,7 @@ extension PostgresInstance {
     private static let timeForOne = Duration.milliseconds(300)
 
     /// Collects findings for `matriarch doctor`. Databases with unlogged tables come first.
-    func databaseFindings(_ session: Session, until deadline: Int64) throws(PostgresError) -> [Finding] {
+    func databaseFindings(_ session: Session, until deadline: Deadline) throws(PostgresError) -> [Finding] {
         let all = try databases(session, until: deadline)
         let isPrimary = !Files.exists(standbySignal)
         let first = isPrimary ? Set(all.filter(hasUnloggedRelations).map(\.name)) : []
@@ -33,7 +33,7 @@ extension PostgresInstance {
     typealias Database = (oid: String, name: String)
 
     /// Templates are left out, because a session in one keeps users from creating a database from it.
-    func databases(_ session: Session, until deadline: Int64) throws(PostgresError) -> [Database] {
+    func databases(_ session: Session, until deadline: Deadline) throws(PostgresError) -> [Database] {
         let question = """
             select oid, datname from pg_database
             where datallowconn and not datistemplate and datconnlimit <> -2 order by datname
@@ -53,7 +53,8 @@ extension PostgresInstance {
         }
     }
 
-    private func tour(_ names: [String], _ questions: [HealthQuestion], until deadline: Int64) -> [Finding] {
+    private func tour(_ names: [String], _ questions: [HealthQuestion], until deadline: Deadline) -> [Finding]
+    {
         var findings: [Finding] = []
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(["lock_timeout=200ms"])

@@ -24,7 +24,7 @@ extension PostgresInstance {
 /// One look through a data directory for `matriarch doctor`.
 private struct FileInspection {
     let instance: PostgresInstance
-    let deadline: Int64
+    let deadline: Deadline
 
     /// The longest path, and link target, that the tar format of a base backup takes.
     private static let longestPath = 99

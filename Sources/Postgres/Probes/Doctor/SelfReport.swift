@@ -16,7 +16,7 @@ struct HealthQuestion {
         + logins
 
     static func findings(
-        _ questions: [HealthQuestion], by session: Session, until deadline: Int64
+        _ questions: [HealthQuestion], by session: Session, until deadline: Deadline
     ) throws(PostgresError) -> [Finding] {
         var findings: [Finding] = []
         for question in questions where session.version.has(question.needs) {
@@ -129,7 +129,8 @@ extension PostgresInstance {
     }
 
     /// A library that a role or a database loads at login, and that this member lacks, keeps them out here.
-    private func libraryFindings(_ session: Session, until deadline: Int64) throws(PostgresError) -> [Finding]
+    private func libraryFindings(_ session: Session, until deadline: Deadline) throws(PostgresError)
+        -> [Finding]
     {
         let question = """
             select coalesce('role ' || rolname, 'all roles') || coalesce(' in database ' || datname, ''),

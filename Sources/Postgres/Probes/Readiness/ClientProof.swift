@@ -9,14 +9,14 @@ struct ClientProof {
     /// Until then the login at the member's own address is left out, since each failure may cost a line in
     /// the server log: the machine is behind a NAT, or pg_hba sees another source. The other members'
     /// replication connections prove that way meanwhile.
-    private var ownAddressBarredUntil: Int64 = 0
+    private var ownAddressBarredUntil = Deadline.zero
     /// From then on no NAT explains a failure to connect.
     private var hasReachedOwnAddress = false
 
     private static let barTime = Duration.seconds(900)
 
     /// Has the next round try the member's own address in any case.
-    mutating func forget() { ownAddressBarredUntil = 0 }
+    mutating func forget() { ownAddressBarredUntil = .zero }
 
     mutating func run(
         _ plan: ReadinessPlan, _ server: ServerFacts, at instance: PostgresInstance,
@@ -32,7 +32,7 @@ struct ClientProof {
         _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         var faults: [ReadinessFault] = []
-        var isBarred = !Deadline.isPast(ownAddressBarredUntil) || own.isBorrowed
+        var isBarred = !ownAddressBarredUntil.isPast || own.isBorrowed
         do throws(PostgresError) {
             if !isBarred {
                 try own.logIn(from: instance, databases: AgentDatabase(instance: instance).candidates)
@@ -125,8 +125,8 @@ struct ClientProof {
     }
 
     private static func handshake(with address: SocketAddress) -> CertificateCheck.Handshake {
-        let seconds = Int(ReadinessProbe.timeout.components.seconds)
-        guard let socket = try? Sockets.connectBlocking(to: address, seconds: seconds) else {
+        let seconds = Int(ReadinessProbe.timeout.wholeSeconds)
+        guard let socket = try? Sockets.connectBlocking(to: address, timeout: .seconds(seconds)) else {
             return .silence
         }
         defer { close(socket) }

@@ -113,7 +113,7 @@ struct LibraryProof {
         turn = (turn + inTurn.count) % databases.count
         let open = databases.filter { !inTurn.contains($0) && visits[$0]?.isFlawless != true }
         let end = Deadline.after(Self.tourTime)
-        for database in inTurn + open where !Deadline.isPast(end) {
+        for database in inTurn + open where !end.isPast {
             // A database that is being dropped, or whose catalog is locked, is visited in a later round.
             if let visit = try? visit(database, at: instance) { visits[database] = visit }
         }

@@ -22,7 +22,7 @@ public final class ReadinessProbe: Sendable {
     /// What lasts from one round to the next.
     private struct Memory {
         var request = Request()
-        var dueAt: Int64 = 0
+        var dueAt = Instant.zero
         var pause = ReadinessProbe.firstPause
         var postmaster: ProcessTable.Entry.Name?
         var clients = ClientProof()
@@ -104,14 +104,14 @@ public final class ReadinessProbe: Sendable {
         memory.checksums.advance(under: postmaster, checksClone: plan.isDataValid)
         let found = DamageRecord.of(instance)
         if known.isCloneUnchecked, !found.isCloneUnchecked { cloneChecked() }
-        if found != known { memory.dueAt = 0 }
+        if found != known { memory.dueAt = .zero }
         return memory
     }
 
     private func look(_ before: Memory) -> Memory {
         let request = request.withLock { $0 }
         guard let plan = request.plan,
-            request != before.request || Deadline.isPast(before.dueAt) || before.start.haveFilesChanged,
+            request != before.request || before.dueAt.isPast || before.start.haveFilesChanged,
             let postmaster = Postmaster.find(instance)
         else { return before }
         var memory = before
@@ -144,7 +144,7 @@ public final class ReadinessProbe: Sendable {
     private func round(_ plan: ReadinessPlan, _ postmaster: Postmaster, _ memory: inout Memory)
         -> ReadinessReport?
     {
-        var report = ReadinessReport(takenAt: Instant(nanoseconds: BootClock.now()))
+        var report = ReadinessReport(takenAt: BootClock.now())
         var (server, opened): (ServerFacts?, Session?)
         do throws(PostgresError) {
             let session = try instance.openSession(

@@ -14,7 +14,7 @@ struct StartProof {
 
     private var stamps: [String: Files.Stamp?] = [:]
     private var settings: [ServerFacts.Setting] = []
-    private var dueAt: Int64 = 0
+    private var dueAt = Instant.zero
     /// Postgres' own error, or else why the trial server gave no verdict.
     private var outcome = Result<String?, any Error>.success(nil)
     /// What `postgres --version` prints; nil when it does not run.
@@ -22,7 +22,7 @@ struct StartProof {
 
     var haveFilesChanged: Bool { stamps.contains { Files.stamp($0.key) != $0.value } }
 
-    mutating func forget() { dueAt = 0 }
+    mutating func forget() { dueAt = .zero }
 
     /// - Parameter server: nil when Postgres takes no session.
     mutating func run(
@@ -36,11 +36,11 @@ struct StartProof {
         let paths = Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
         // A major upgrade changes none of these files, but names other programs.
         let areOtherFiles = Set(paths) != Set(stamps.keys)
-        if Deadline.isPast(dueAt) || haveFilesChanged || areOtherFiles || settings != self.settings {
+        if dueAt.isPast || haveFilesChanged || areOtherFiles || settings != self.settings {
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
             self.settings = settings
             outcome = Result { try refusal(at: instance) }
-            installed = try? instance.run("postgres", ["--version"], limit: 10).trimmed
+            installed = try? instance.run("postgres", ["--version"], timeout: .seconds(10)).trimmed
             dueAt = Deadline.after(fault(on: member) == nil ? Self.interval : Self.intervalWhileFailing)
         }
         report.conclude(
@@ -70,8 +70,7 @@ struct StartProof {
         // Each postmaster writes this file at its start. Its start time is in hundredths of a second.
         guard let start = Files.stamp(instance.data("postmaster.opts")),
             let postmaster = Postmaster.find(instance),
-            BootClock.now() - Int64(clamping: postmaster.entry.startTime) * 10_000_000
-                < Self.freshness.nanoseconds
+            (Instant.zero + .milliseconds(postmaster.entry.startTime) * 10).elapsed < Self.freshness
         else { return false }
         let rules = [AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
         // Stamped anew: the trial may have read an edit that came after the stamps were taken.

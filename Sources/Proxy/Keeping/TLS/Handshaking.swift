@@ -7,7 +7,7 @@ extension Session {
     func shakeHands() {
         guard let leg = TLSLeg(in: worker.keeper.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
-        setTimer(BootClock.now() + Limit.startup) { $0.serverLost() }
+        setTimer(.after(Limit.startup)) { $0.serverLost() }
         continueHandshake(leg, with: Bytes(start: nil, count: 0))
     }
 

@@ -7,8 +7,9 @@ public struct Instant: Hashable, Comparable, Codable, Sendable {
     public init(nanoseconds: Int64) { self.nanoseconds = nanoseconds }
 
     public static let zero = Instant(nanoseconds: 0)
-    /// "Never": later than every instant that a clock can show.
-    public static let distantFuture = Instant(nanoseconds: .max)
+    public static let distantPast = Instant(nanoseconds: .min)
+    /// Later than every instant that a clock can show.
+    public static let never = Instant(nanoseconds: .max)
 
     public static func < (left: Instant, right: Instant) -> Bool { left.nanoseconds < right.nanoseconds }
 
@@ -42,6 +43,7 @@ extension Duration {
     }
 
     public var milliseconds: Int64 { nanoseconds / 1_000_000 }
+    public var wholeSeconds: Int64 { components.seconds }
 
     /// This duration times `factor`, rounded to whole nanoseconds and cut like them.
     public func scaled(by factor: Double) -> Duration {
