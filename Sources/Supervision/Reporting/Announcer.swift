@@ -20,18 +20,16 @@ struct Announcer: Sendable {
     }
 
     /// Conditions for which one event says that they began, and for some another that they ended.
-    enum Alarm: UInt8 {
+    enum Alarm {
         case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused, diskFilling, diskReadOnly
         case sourceFails
-
-        fileprivate var bit: UInt8 { 1 << rawValue }
     }
 
     private var route: Route?
     private var news: News?
     private var dataError: String?
     private var promotionObstacle: String?
-    private var raisedAlarms: UInt8 = 0
+    private var raisedAlarms: Set<Alarm> = []
     private var beacon: (content: Beacon, madeAt: Instant)?
     /// On the leader: when each member is sent the roster next.
     private var rosterDue: [MemberID: Instant] = [:]
@@ -47,8 +45,7 @@ struct Announcer: Sendable {
         Self.replace(&promotionObstacle, by: new)
     }
     mutating func changed(_ alarm: Alarm, isRaised: Bool) -> Bool {
-        let alarms = isRaised ? raisedAlarms | alarm.bit : raisedAlarms & ~alarm.bit
-        return Self.replace(&raisedAlarms, by: alarms)
+        isRaised ? raisedAlarms.insert(alarm).inserted : raisedAlarms.remove(alarm) != nil
     }
 
     private static func replace<Value: Equatable>(_ known: inout Value, by new: Value) -> Bool {
