@@ -162,7 +162,8 @@ public struct Node: Sendable {
             space.full.observe(isFull: hasFullDisk, at: now)
         case .readinessReported(let report): readiness.reported(report)
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
-        case .postgresProgress(let job, let text): orderProgressed(job, text)
+        case .postgresProgress(let job, let text, let isWaiting):
+            orderProgressed(job, text, isWaiting: isWaiting)
         case .postgresNoted(let job, let text): orderNoted(job, text)
         case .requested(let request, let command): take(command, request)
         }

@@ -39,10 +39,8 @@ struct ScheduleTime: Equatable {
     private static func read(_ text: String, now: RestoreTime, zone: RestoreTime.Zone) throws(Refusal)
         -> (time: RestoreTime, assumedZone: String?)
     {
-        do { return try RestoreTime.read(text, now: now, zone: zone) } catch {
-            // The examples of a restore lie in the past.
-            let isShapeless = "\(error)".contains("' is not a time")
-            throw Refusal(description: isShapeless ? "'\(text)' is not a time: \(forms)" : "\(error)")
+        do { return try RestoreTime.read(text, now: now, zone: zone, forms: forms) } catch {
+            throw Refusal(description: "\(error)")
         }
     }
 

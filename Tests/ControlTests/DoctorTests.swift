@@ -76,7 +76,8 @@ import Testing
         var report = StatusReport(cluster: "main", node: "pg1")
         report.writable = true
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
-        report.members[1].reason = PostgresReport.keptBehind + "delayed (recovery_min_apply_delay = 1h)"
+        report.members[1].reason = "its replay is delayed (recovery_min_apply_delay = 1h)"
+        report.members[1].reasonCode = .keptBehind
         report.members[1].lagBytes = 1 << 30
         #expect(report.findings.map(\.severity) == [.note])
     }

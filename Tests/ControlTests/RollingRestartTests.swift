@@ -81,7 +81,11 @@ import Testing
         var lines: [String] = []
         func tell(_ line: String) { lines.append(line) }
         let code = withExtendedLifetime(agent) {
-            if let settling { command.roll(settling: settling, tell) } else { command.roll(tell) }
+            if let settling {
+                command.roll(settling: settling) { tell($0.printed) }
+            } else {
+                command.roll { tell($0.printed) }
+            }
         }
         #expect(code == .done)
         return lines

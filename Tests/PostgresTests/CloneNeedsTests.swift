@@ -78,7 +78,7 @@ import Testing
                 let cancellation = Cancellation()
                 let progress = Mutex("")
                 let outcome = b.context(cancellation) { word in
-                    guard case .progress(let text) = word else { return }
+                    guard case .waiting(let text) = word else { return }
                     progress.withLock { $0 = text }
                     cancellation.cancel()
                 }.outcome(of: try b.cloneOrder(from: a))

@@ -51,7 +51,7 @@ struct HoldingTests {
 
     @Test func anUpgradeHoldsBeyondTheHoldTimeUntilTheAgentIsGone() throws {
         let proxy = try RunningProxy(holdSeconds: 0.1)
-        try proxy.directive(Message.directive(.hold(reason: ProxyDirective.patientReason)).text)
+        try proxy.directive(Message.directive(.hold(reason: StandingHold.patient.rawValue)).text)
         let client = try proxy.connect()
         try client.send(Packet.startup())
         #expect(client.isQuiet(milliseconds: 700))

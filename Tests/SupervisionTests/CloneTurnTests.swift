@@ -99,9 +99,9 @@ import Testing
             configuration: try #require(node.view.asStandby))
         _ = node.jobs.start(.clone(plan), at: .zero)
         let job = try #require(node.jobs.foreground?.id)
-        _ = node.jobs.progressed(job, ClonePlan.waiting + "the locale de_DE", at: .zero)
+        _ = node.jobs.progressed(job, "the locale de_DE", isWaiting: true, at: .zero)
         #expect(node.ownReport().copying == nil)
-        _ = node.jobs.progressed(job, "12 of 40 MB", at: .zero)
+        _ = node.jobs.progressed(job, "12 of 40 MB", isWaiting: false, at: .zero)
         #expect(node.ownReport().copying == true)
     }
 }

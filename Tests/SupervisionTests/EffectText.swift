@@ -17,7 +17,7 @@ enum EffectText {
         case .route(.primary(let epoch, let host, _, _)): "route: \(host), epoch \(epoch)"
         case .route(.stay(let epoch, let host, _, _, _)):
             "route: hold new clients, epoch \(epoch) stays at \(host)"
-        case .route(.hold(let reason)): "route: hold, \(reason)"
+        case .route(.hold(let reason, _)): "route: hold, \(reason)"
         case .answer(let request, let answer): "answer \(request): \(text(answer))"
         case .record(let event):
             "event \(event.kind) (\(event.level.rawValue)): \(event.text)" + phases(of: event)

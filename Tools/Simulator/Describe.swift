@@ -19,7 +19,7 @@ enum Describe {
         case .healthReported(let report): health(report)
         case .readinessReported(let report): "proofs fail: \(report.faults.map(\.check))"
         case .postgresFinished(let job, let outcome): "order \(job) \(result(outcome.result))"
-        case .postgresProgress(let job, let text): "order \(job): \(text)"
+        case .postgresProgress(let job, let text, _): "order \(job): \(text)"
         case .postgresNoted(let job, let text): "order \(job) notes: \(text)"
         case .requested(_, let command): "asked \(command)"
         }
@@ -63,7 +63,7 @@ enum Describe {
         switch route {
         case .primary: nil
         case .stay: "hold new clients"
-        case .hold(let reason): "hold clients: \(reason)"
+        case .hold(let reason, _): "hold clients: \(reason)"
         }
     }
 

@@ -22,7 +22,7 @@ public enum PasswordText {
     }
 
     /// Nil for a usable password.
-    public static func problem(with password: String) -> String? {
+    public static func problem(with password: String, for reader: String = "libpq") -> String? {
         let scalars = password.unicodeScalars
         guard let first = scalars.first, let last = scalars.last else {
             return "is empty: it must be the file's only line"
@@ -35,7 +35,7 @@ public enum PasswordText {
             return "has a control character, such as a tab: it must be printable UTF-8"
         }
         if first.properties.isWhitespace || last.properties.isWhitespace {
-            return "begins or ends with a space, which libpq may drop: remove it"
+            return "begins or ends with a space, which \(reader) may drop: remove it"
         }
         return nil
     }

@@ -99,7 +99,7 @@ extension StatusReport {
         var found = member.failedProofs.map {
             Finding.notReady($0.reason, remedy: $0.remedy, node: member.name)
         }
-        let isKeptBehind = member.reason?.hasPrefix(PostgresReport.keptBehind) == true
+        let isKeptBehind = member.reasonCode == .keptBehind
         let failing = member.checks.failing
         if let reason = member.reason {
             // A member that passes all checks does its work, but could not take over, or not for long.

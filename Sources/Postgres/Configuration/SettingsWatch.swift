@@ -128,8 +128,7 @@ final class SettingsWatch {
                 finding.unmet = "\(name) = \(value) is below the primary's \(needed)"
             }
             if name == "recovery_min_apply_delay", value > 0, isStandby {
-                let delay = "delayed (recovery_min_apply_delay = \(row[3] ?? ""))"
-                finding.delayed = PostgresReport.keptBehind + delay
+                finding.delayed = "its replay is delayed (recovery_min_apply_delay = \(row[3] ?? ""))"
                 finding.wasStartedPaused = row[5] == "t"
             }
         }

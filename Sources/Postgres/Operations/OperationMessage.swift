@@ -1,6 +1,8 @@
 public enum OperationMessage: Hashable, Sendable {
     /// How far the operation is. The next progress message replaces this one.
     case progress(String)
+    /// What the operation waits for before it begins its work.
+    case waiting(String)
     /// How far a clone or a rewind is.
     case copied(TransferProgress)
     /// Something that the operation did and that is worth recording.

@@ -37,7 +37,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
 
     /// - Returns: the time, and the zone that was assumed if the text has none.
     public static func read(
-        _ text: String, now: RestoreTime = .now, zone: Zone = localZone
+        _ text: String, now: RestoreTime = .now, zone: Zone = localZone,
+        forms: String = "write it like '2026-12-18 14:00', '2026-12-18T14:00:05+01:00' or '15 min ago'"
     ) throws(BackupError) -> (time: RestoreTime, assumedZone: String?) {
         let words = text.split(whereSeparator: \.isWhitespace).joined(separator: " ").lowercased()
         if let ago = secondsAgo(words), ago < now.microseconds / 1_000_000 {
@@ -47,11 +48,7 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         let clock = #/([0-9]{1,2}):([0-9]{2})(?::([0-9]{2})(?:[.,]([0-9]{1,9}))?)? ?/#
         guard let day = words.prefixMatch(of: date),
             let time = words[day.range.upperBound...].prefixMatch(of: clock)
-        else {
-            throw BackupError(
-                "'\(text)' is not a time: write it like '2026-12-18 14:00', '2026-12-18T14:00:05+01:00' or "
-                    + "'15 min ago'")
-        }
+        else { throw BackupError("'\(text)' is not a time: \(forms)") }
         let fields = [day.1, day.2, day.3, time.1, time.2, time.3 ?? "0"].compactMap { Int32($0) }
         guard let wall = seconds(fields) else {
             throw BackupError("'\(text)': there is no such date or time")

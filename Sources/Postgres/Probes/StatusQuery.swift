@@ -270,6 +270,7 @@ final class StatusQuery {
         if found.unmet == nil { report.isReplayPaused = isPaused(postmaster, facts, session, deadline) }
         let pause = report.isReplayPaused ? PostgresReport.replayPaused : nil
         report.unpromotable = found.unmet ?? found.unread ?? pause ?? found.delayed
+        report.isKeptBehind = report.unpromotable != nil && found.unmet == nil && found.unread == nil
     }
 
     private func isPaused(_ postmaster: Postmaster, _ facts: Facts, _ session: Session, _ deadline: Deadline)

@@ -17,8 +17,10 @@ public final class ProxyClient {
     public enum Report: Equatable, Sendable {
         case connected
         case lost(String)
-        /// The proxy does not follow: it hears a newer agent, or has seen a higher epoch.
+        /// The proxy does not follow, as when it hears a newer agent.
         case refused(String)
+        /// The proxy has seen a higher epoch.
+        case ignored(String)
     }
 
     private let loop: EventLoop
@@ -164,11 +166,9 @@ public final class ProxyClient {
         case .welcome:
             isConnected = true
             tell(.connected)
-        // A proxy repeats what it does not understand, and the settings hold keys.
-        case .refused(let why) where why.hasPrefix("not understood: ") && hopSettings != nil:
-            tell(.refused("it is too old for access rules that depend on addresses: restart it"))
-        case .refused(let why) where why.hasPrefix("not understood: hop "): break
-        case .refused(let why), .ignored(let why): tell(.refused(why))
+        // After a colon a proxy repeats what it does not understand, and the settings hold keys.
+        case .refused(let why): tell(.refused(String(why.prefix { $0 != ":" })))
+        case .ignored(let why): tell(.ignored(why))
         case .state(let state):
             if !questions.isEmpty { questions.removeFirst()(state) }
         case .ask(let id, let question):

@@ -69,11 +69,6 @@ public enum ProxyDirective: Hashable, Sendable {
     /// There is no primary to send anybody to. The reason is shown to clients that are turned away.
     case hold(reason: String)
 
-    /// A hold for this reason outlasts the hold time. A proxy of release 0.2 takes it as any other.
-    public static let patientReason = "PostgreSQL is being upgraded"
-    /// Waiting does not end a hold for this reason, so clients are refused at once.
-    public static let lastingReason = "this standby cluster takes no writes until `matriarch cluster promote`"
-
     public var target: ProxyTarget? {
         if case .route(let route) = self { route.target } else { nil }
     }
@@ -158,4 +153,12 @@ struct DirectiveBook: Equatable {
         self.directive = directive
         return .accepted
     }
+}
+
+/// The reasons of a hold that are words of the control socket's protocol, and so never change.
+public enum StandingHold: String {
+    /// The hold outlasts the hold time.
+    case patient = "PostgreSQL is being upgraded"
+    /// Waiting does not end the hold, so clients are refused at once.
+    case lasting = "this standby cluster takes no writes until `matriarch cluster promote`"
 }

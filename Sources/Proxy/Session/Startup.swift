@@ -179,7 +179,7 @@ struct Refusal: Equatable {
             }
         return Refusal(
             kind: kind, state: "57P03", message: "the cluster has no \(what) at the moment: \(reason)",
-            hint: reason == ProxyDirective.lastingReason
+            hint: StandingHold(rawValue: reason) == .lasting
                 ? "The port for reads, 5434 by default, is open."
                 : "Try again; the connection goes to \(next) as soon as there is one.")
     }

@@ -62,8 +62,8 @@ extension Session {
     func hold() {
         if packet.isCancel { return end() }
         if arrival != nil { return decline("the primary has changed") }
-        if worker.holdReason == ProxyDirective.lastingReason {
-            return refuse(.nowhere(worker.purpose, ProxyDirective.lastingReason))
+        if worker.holdReason == StandingHold.lasting.rawValue {
+            return refuse(.nowhere(worker.purpose, StandingHold.lasting.rawValue))
         }
         // A session that moves has its own deadline, and does not count as a new client.
         if holdUntil == nil, kept == nil {
@@ -87,7 +87,7 @@ extension Session {
     private func giveUpHolding() {
         let (reason, time) = (worker.holdReason, worker.options.holdTime)
         let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
-        guard reason == ProxyDirective.patientReason, time > .zero, hasAgent else {
+        guard StandingHold(rawValue: reason) == .patient, time > .zero, hasAgent else {
             return refuse(.nowhere(worker.purpose, reason))
         }
         holdUntil = BootClock.now() + time

@@ -6,6 +6,8 @@ struct Job: Sendable {
     let order: PostgresOrder
     let since: Instant
     fileprivate(set) var progress: String?
+    /// A clone that copies nothing yet passes its turn to another member.
+    fileprivate(set) var isWaiting = false
     fileprivate(set) var isCancelled = false
     /// Postgres was being stopped while it ran, which ends its sessions.
     fileprivate(set) var ranBesideStop = false
@@ -64,9 +66,10 @@ struct Jobs: Sendable {
     }
 
     /// - Returns: the job, when an event about its progress is due.
-    mutating func progressed(_ id: JobID, _ text: String, at now: Instant) -> Job? {
+    mutating func progressed(_ id: JobID, _ text: String, isWaiting: Bool, at now: Instant) -> Job? {
         guard let job = foreground, job.id == id else { return nil }
         foreground?.progress = text
+        foreground?.isWaiting = isWaiting
         guard now - (job.progressRecordedAt ?? job.since) >= Self.progressInterval else { return nil }
         foreground?.progressRecordedAt = now
         return job

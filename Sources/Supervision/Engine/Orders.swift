@@ -47,8 +47,8 @@ extension Node {
         }
     }
 
-    mutating func orderProgressed(_ id: JobID, _ text: String) {
-        guard let job = jobs.progressed(id, text, at: now) else { return }
+    mutating func orderProgressed(_ id: JobID, _ text: String, isWaiting: Bool) {
+        guard let job = jobs.progressed(id, text, isWaiting: isWaiting, at: now) else { return }
         record(.progress, .info, "\(me) is \(job.order.kind.activity): \(text)")
     }
 

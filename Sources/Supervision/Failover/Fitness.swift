@@ -14,25 +14,9 @@ struct Merit: Comparable {
     }
 }
 
-/// How those reasons of `unfitToTakeOver` begin that end by themselves. Members of every release report them
-/// as text, so these words are part of the protocol.
-enum TemporaryUnfitness: String, CaseIterable {
-    case noCluster = "no cluster yet"
-    case noMember = "not a member"
-    case otherAddress = "the cluster knows it at"
-    case silentGuard = "the guard does not answer"
-    case interruptedRewind = "a rewind of its data was interrupted"
-    case bootWait = "it has just started"
-
-    static func explains(_ reason: String) -> Bool {
-        let withoutData: [DataState] = [.none, .cloning, .rewinding, .joining]
-        return (allCases.map(\.rawValue) + withoutData.map(\.unfitness)).contains { reason.hasPrefix($0) }
-    }
-}
-
 extension DataState {
     /// Why a member with such data may not lead.
-    var unfitness: String { "it \(condition)" }
+    var unfitness: Reason { Reason(.temporary, "it \(condition)") }
 }
 
 extension Node {
@@ -52,7 +36,7 @@ extension Node {
     ///
     /// The primary region is read from the accepted document, as the voters are. When a region move is on
     /// many disks and no member knows whether it is committed, some member must still be able to lead.
-    var unfit: String? {
+    var unfit: Reason? {
         if let mine = electoralDocument?.member(me), let region = raft.hard.accepted?.document.primaryRegion,
             mine.region != region
         {
@@ -62,30 +46,30 @@ extension Node {
     }
 
     /// Like `unfit`, but ignores the region.
-    private var unfitAnywhere: String? {
-        guard let document = electoralDocument else { return TemporaryUnfitness.noCluster.rawValue }
+    private var unfitAnywhere: Reason? {
+        guard let document = electoralDocument else { return Reason(.temporary, "no cluster yet") }
         guard let record = document.member(me), record.instance == instance else {
-            return TemporaryUnfitness.noMember.rawValue
+            return Reason(.temporary, "not a member")
         }
         if record.kind == .witness { return "a \(record.kindName)" }
         // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
         if record.address != settings.member.address, !isOnlyVoter {
-            return "\(TemporaryUnfitness.otherAddress.rawValue) \(record.address), "
-                + "it is at \(settings.member.address)"
+            let text = "the cluster knows it at \(record.address), it is at \(settings.member.address)"
+            return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }
-        if fence.report == nil { return TemporaryUnfitness.silentGuard.rawValue }
-        if let unusable = postgres.report?.unusable { return unusable }
+        if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
+        if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mustInstall {
-            return TemporaryUnfitness.interruptedRewind.rawValue
+            return Reason(.temporary, "a rewind of its data was interrupted")
         }
         if isStopping { return "it is being stopped" }
-        if let healthUnfit { return healthUnfit }
+        if let healthUnfit { return "\(healthUnfit)" }
         // A member that leads already needs its state file only for changes.
-        if let unwrittenReason, !isLeader { return unwrittenReason }
-        if let failedPromotion { return failedPromotion }
+        if let unwrittenReason, !isLeader { return "\(unwrittenReason)" }
+        if let failedPromotion { return "\(failedPromotion)" }
         if document.systemIdentifier == nil { return nil }
         // The leader of a standby cluster can clone the source, but one that has the data goes first.
         if document.followsSource, store.data.state != .valid, foreignSystem == nil, nextHead == nil {
@@ -93,9 +77,9 @@ extension Node {
         }
         if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
-        if let foreign = foreignSystem { return foreign }
+        if let foreign = foreignSystem { return "\(foreign)" }
         // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
-        if holdsOtherSystem { return isReserve ? nil : upgradeRefusal }
+        if holdsOtherSystem { return isReserve ? nil : upgradeRefusal.map { "\($0)" } }
         if let position = postgres.report?.position ?? postgres.report?.settled, isOnLostBranch(position) {
             return "its WAL is on a timeline abandoned by `matriarch quorum force`"
         }
@@ -110,12 +94,15 @@ extension Node {
 
     /// Why this member should not be handed the primary role now, region aside. The boot wait counts here,
     /// but does not bar a member from resuming its own role.
-    var unfitToTakeOver: String? {
-        if let why = unfitAnywhere ?? upgradeRefusal { return why }
-        if postgres.state == .standby, let why = postgresRefusal { return why }
+    var unfitToTakeOver: Reason? {
+        if let unfitAnywhere { return unfitAnywhere }
+        if let upgradeRefusal { return "\(upgradeRefusal)" }
+        if postgres.state == .standby, let why = postgresRefusal {
+            return Reason(isKeptBehind ? .keptBehind : .other, why)
+        }
         guard raft.isBootWaiting else { return nil }
-        return TemporaryUnfitness.bootWait.rawValue
-            + " and waits for any lease that it granted before to expire"
+        return Reason(
+            .bootWait, "it has just started and waits for any lease that it granted before to expire")
     }
 
     /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by
@@ -159,6 +146,9 @@ extension Node {
         return "a promotion failed here a moment ago"
             + (jobs.failure(of: .promote).map(\.reason).map { ": \($0)" } ?? "")
     }
+
+    /// Whether `postgresRefusal` is an operator's pause or delay.
+    var isKeptBehind: Bool { postgres.report?.isKeptBehind == true && sourceRefusal == nil }
 
     /// Why a Postgres that runs well must not be promoted: its settings, replay that is paused or delayed on
     /// purpose, its version, the watchdog, or `standby_source`.

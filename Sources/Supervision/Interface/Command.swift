@@ -76,19 +76,30 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
 
     public var verdict: Verdict
     public var reason: String?
+    public var reasonCode: ReasonCode?
     /// The steps that a dry run would take, or what was accepted.
-    public var lines: [String]
+    public var content: [AnswerLine]
     public var target: MemberID?
     /// The members that a forced quorum would go on without.
     public var without: [MemberID]?
     /// The version of the document that holds the request. A status of an older version does not reflect it.
     public var document: Version?
 
-    public init(verdict: Verdict, reason: String? = nil, lines: [String] = [], target: MemberID? = nil) {
-        self.verdict = verdict
-        self.reason = reason
-        self.lines = lines
-        self.target = target
+    /// The content as it is printed.
+    public var lines: [String] { content.map(\.printed) }
+    public var warnings: [String] { content.filter(\.isWarning).map(\.printed) }
+
+    private enum CodingKeys: String, CodingKey {
+        case verdict, reason, reasonCode, target, without, document
+        case content = "lines"
+    }
+
+    public init(
+        verdict: Verdict, reason: String? = nil, lines: [String] = [], content: [AnswerLine] = [],
+        target: MemberID? = nil
+    ) {
+        (self.verdict, self.reason, self.target) = (verdict, reason, target)
+        self.content = lines.map(AnswerLine.plain) + content
     }
 
     static func refused(_ reason: String) -> CommandAnswer {

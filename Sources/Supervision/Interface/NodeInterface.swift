@@ -22,7 +22,7 @@ public enum NodeEvent: Sendable {
     indirect case readinessReported(ReadinessReport)
     case postgresFinished(JobID, PostgresOutcome)
     /// The progress of a running order, for display (`12 of 40 MB copied`).
-    case postgresProgress(JobID, String)
+    case postgresProgress(JobID, String, isWaiting: Bool = false)
     /// Something that a running order did and that belongs in the event history.
     case postgresNoted(JobID, String)
     case requested(RequestID, Command)
@@ -98,7 +98,10 @@ public enum Route: Hashable, Sendable {
     /// primary follows soon; otherwise this primary is expected to resume.
     case stay(epoch: Term, host: String, port: Int, until: Instant, isSwitchover: Bool)
     /// Hold new clients, and close the sessions on an older primary.
-    case hold(reason: String)
+    case hold(reason: String, HoldKind = .ordinary)
+
+    /// `proxy_hold_time` does not end the hold of an upgrade, and waiting does not end a standby cluster's.
+    public enum HoldKind: Sendable { case ordinary, upgrade, standbyCluster }
 
     /// The epoch of the primary that sessions may be connected to; nil when there is none.
     public var epoch: Term? {

@@ -88,8 +88,6 @@ public struct PromotionPlan: Hashable, Codable, Sendable {
 }
 
 public struct ClonePlan: Hashable, Codable, Sendable {
-    /// The prefix of a clone's progress while it copies nothing. Its turn then passes to another member.
-    public static let waiting = "waiting until this machine has "
 
     /// The member whose data directory is replaced.
     public var member: MemberID

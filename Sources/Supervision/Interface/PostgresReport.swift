@@ -65,9 +65,9 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var version: String?
     /// Why this node could not be promoted as it stands; nil when it could.
     public var unpromotable: String?
-    /// The prefix of `unpromotable` when an operator has paused or delayed replay on purpose.
-    public static let keptBehind = "its replay is "
-    public static let replayPaused = keptBehind + "paused (pg_wal_replay_resume())"
+    /// That reason is only that an operator has paused or delayed replay on purpose.
+    public var isKeptBehind = false
+    public static let replayPaused = "its replay is paused (pg_wal_replay_resume())"
     /// An operator has paused replay and not resumed it. That also holds while Postgres is stopped.
     public var isReplayPaused = false
     /// Postgres was started during such a pause, and replays no commit until its next start.

@@ -20,10 +20,12 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var lagSeconds: Double?
     /// Why this member could not lead now; nil when it could.
     public var unfit: String?
+    public var unfitCode: ReasonCode?
     /// Why this member could not lead in a quorum mode, whatever the current mode; nil when it could.
     public var unfitForQuorum: String?
     /// What blocks this member, for operators; nil when nothing does.
     public var reason: String?
+    public var reasonCode: ReasonCode?
     /// The rule that decided last; nil from an agent that does not say.
     public var rule: String?
     /// A clone is running.

@@ -92,8 +92,8 @@ extension Node {
     /// What other probes have found, and what would keep the member from taking over.
     private var knownFaults: [ReadinessFault] {
         var faults: [ReadinessFault] = []
-        let refusal = postgres.state == .standby ? postgresRefusal : nil
-        if let why = hang ?? refusal, !why.hasPrefix(PostgresReport.keptBehind) {
+        let refusal = postgres.state == .standby && !isKeptBehind ? postgresRefusal : nil
+        if let why = hang ?? refusal {
             faults.append(ReadinessFault(.postgres, why, remedy: "`matriarch explain \(me)`"))
         }
         if let unwrittenReason {

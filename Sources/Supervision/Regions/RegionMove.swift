@@ -49,7 +49,7 @@ extension Node {
     }
 
     /// The lines of a dry run about the votes.
-    func moveSteps(_ target: MemberID, _ document: ClusterDocument) -> [String] {
+    func moveSteps(_ target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
         guard let voters = electorate(around: target, in: document),
             let region = document.member(target)?.region
         else { return [] }
@@ -57,17 +57,14 @@ extension Node {
         let line =
             "the votes go to \(names) in \(region); until \(me) is stopped `matriarch failover --abort` "
             + "undoes the move"
-        var lines = [line]
+        var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
-            lines.append(
-                "warning: fewer than three members vote there; if one is lost afterwards, failover may be "
-                    + "impossible, until more members of \(region) hold valid data"
-            )
+            let risk = "fewer than three members vote there; if one is lost afterwards, failover may be"
+            lines.append(.warning("\(risk) impossible, until more members of \(region) hold valid data"))
         }
         if document.durability.isQuorum, !hasSyncStandby(beside: target, in: region, document) {
-            lines.append(
-                "warning: no other member in \(region) can be a synchronous standby: commits will wait for "
-                    + "no standby, until more members there hold valid data")
+            let risk = "no other member in \(region) can be a synchronous standby: commits will wait for"
+            lines.append(.warning("\(risk) no standby, until more members there hold valid data"))
         }
         return lines
     }

@@ -27,7 +27,7 @@ extension Node {
         guard let leader = raft.leader, leader != me, isInCluster else { return }
         let news = Announcer.News(
             state: memberState, role: memberRole, streaming: isStreaming, dataState: store.data.state,
-            unfit: unfitToTakeOver, leader: leader,
+            unfit: unfitToTakeOver?.text, leader: leader,
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
             position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
             notReady: readiness.verdict, isProven: readiness.isProven(at: now))

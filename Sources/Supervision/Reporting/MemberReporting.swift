@@ -26,13 +26,14 @@ extension Node {
         report.replayed = postgres.report?.replayed
         report.systemIdentifier = postgres.report?.systemIdentifier
         report.version = postgres.report?.version
-        report.unfit = unfitToTakeOver
+        if let unfit = unfitToTakeOver { (report.unfit, report.unfitCode) = (unfit.text, unfit.code) }
         report.unfitForQuorum = settings.unfitForQuorum
         // A member at work writes its state file now and then. Only a slow write is worth a word.
         let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
         let wait = isBriefWrite && isServing ? nil : decision.reason
         report.reason = graveError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
         if namesUnfollowedSource { report.reason = graveError ?? sourceRefusal }
+        report.reasonCode = report.reason.map { isKeptBehind && $0 == postgresRefusal ? .keptBehind : .other }
         report.sourceHosts = sourceHostsToTell
         report.primaryFault = health.primaryFault
         report.rule = decision.rule
@@ -40,11 +41,7 @@ extension Node {
         report.diskPercent = health.report?.disk?.percent
         report.holdsReplacedData = health.report?.disk?.holdsReplacedData
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
-        if let job = jobs.foreground, job.order.kind == .clone,
-            job.progress?.hasPrefix(ClonePlan.waiting) != true
-        {
-            report.copying = true
-        }
+        if let job = jobs.foreground, job.order.kind == .clone, !job.isWaiting { report.copying = true }
         if isWALRemoved || asksToCloneForRoom { report.asksToCopy = true }
         if postgres.state == .standby, postgres.report?.unpromotable != nil { report.isReplayHeld = true }
         if isReplayPaused { report.isReplayPaused = true }

@@ -110,7 +110,7 @@ extension Node {
         line.version = heard.report.version
         line.agentVersion = heard.report.agentVersion
         line.ageMilliseconds = max(0, (now - heard.at).milliseconds)
-        line.reason = heard.report.reason
+        (line.reason, line.reasonCode) = (heard.report.reason, heard.report.reasonCode)
         line.pendingSettings = heard.report.pendingRestart ?? []
         line.isReplayPaused = heard.report.isReplayPaused
         line.walFreeBytes = heard.report.walFreeBytes

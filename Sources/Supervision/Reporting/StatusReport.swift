@@ -47,6 +47,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
         /// The age of the member's last report; nil when there was none.
         public var ageMilliseconds: Int64?
         public var reason: String?
+        /// For the agent's own use; it is not in the JSON.
+        public var reasonCode: ReasonCode?
         public var createdSeconds: Int64
         /// Settings were changed that come into force with a restart of Postgres only.
         public var pendingRestart = false

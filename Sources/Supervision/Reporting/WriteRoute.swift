@@ -1,10 +1,5 @@
 public import Consensus
 
-extension Route {
-    /// The reason of a hold that `proxy_hold_time` does not end.
-    public static let upgradeReason = "a major upgrade of PostgreSQL is under way"
-}
-
 /// Where this node routes the clients of port 5432.
 extension Node {
     /// The epoch under which clients are let in at this node; nil when they are not.
@@ -15,9 +10,11 @@ extension Node {
 
     /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
     func currentRoute() -> Route? {
-        if view.followsSource { return .hold(reason: StandbySource.refusal) }
+        if view.followsSource { return .hold(reason: StandbySource.refusal, .standbyCluster) }
         let route = routeByPrimary()
-        if case .hold = route, isWaitingForUpgrade { return .hold(reason: Route.upgradeReason) }
+        if case .hold = route, isWaitingForUpgrade {
+            return .hold(reason: "a major upgrade of PostgreSQL is under way", .upgrade)
+        }
         return route
     }
 

@@ -64,6 +64,8 @@ extension Node {
     }
 
     mutating func takeAnswer(_ verdict: CommandAnswer, id: UInt64) {
+        var verdict = verdict
+        verdict.reasonCode = verdict.reasonCode ?? verdict.reason.map(ReasonCode.init(released:))
         if let request = requests.answered(id: id) { answer(request, verdict) }
     }
 
@@ -85,7 +87,10 @@ extension Node {
     private mutating func decision(on command: Command) -> CommandAnswer {
         switch (command, document) {
         case (.stop, _): return beginShutdown()
-        case _ where isReleased: return .refused("the cluster is released")
+        case _ where isReleased:
+            var answer = CommandAnswer.refused("the cluster is released")
+            answer.reasonCode = .released
+            return answer
         case _ where view.followsSource && command.needsPrimary: return .refused(StandbySource.refusal)
         case (.forceQuorum(let region, let missing, let consent), _):
             return judgeNewGeneration(in: region, without: missing, consent)

@@ -34,6 +34,11 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     fileprivate var onlyTakesBack: Bool { isOfPostgres && set.isEmpty }
 }
 
+extension AnswerLine {
+    /// The leader's line for a setting of Postgres that has a new value.
+    public static func set(_ name: String) -> Self { .plain("\(name): set on all members") }
+}
+
 extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
@@ -174,7 +179,7 @@ extension ClusterDocument {
             let value = postgresValue(of: name)
             guard value != old.postgresValue(of: name) else { continue }
             lines.append(
-                "\(name): \(value == nil ? "reset to each member's own value" : "set on all members")")
+                value == nil ? "\(name): reset to each member's own value" : AnswerLine.set(name).text)
         }
         return lines
     }

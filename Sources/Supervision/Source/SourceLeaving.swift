@@ -40,12 +40,12 @@ extension Node {
             return .refused(
                 (shutdown + losses).joined(separator: "; ") + ". \(remedy), or agree with --force")
         }
-        let lines =
-            losses.map { "warning: " + $0 } + shutdown + [
-                "the cluster leaves the source at \(end), and a member with that WAL is promoted",
-                "drop the slot \(document.sourceSlot) at the source if that runs again",
-            ]
-        if dryRun { return CommandAnswer(verdict: .accepted, lines: lines) }
+        let steps = [
+            "the cluster leaves the source at \(end), and a member with that WAL is promoted",
+            "drop the slot \(document.sourceSlot) at the source if that runs again",
+        ]
+        let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
+        if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
         next.source?.end = end
         next.formerSource = knownSourceHosts()
@@ -57,7 +57,7 @@ extension Node {
         let told = ["the cluster leaves the source at \(end) (asked by command)"] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
-        return CommandAnswer(verdict: .accepted, lines: lines)
+        return CommandAnswer(verdict: .accepted, content: lines)
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.

@@ -80,7 +80,7 @@ struct Obstacle: Sendable {
             }
             return "\(member.id) can't lead: \(unfit)"
         }.passing { node, member, _ in
-            node.freshReport(of: member.id)?.unfit.map(TemporaryUnfitness.explains) ?? false
+            node.freshReport(of: member.id)?.unfitCode?.isTemporary ?? false
         },
         Obstacle(passes: true) { node, member, document in
             guard let report = node.freshReport(of: member.id), report.dataState != .valid,

@@ -6,8 +6,8 @@ extension Node {
         if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
         let lacksData = store.data.state == .valid ? nil : store.data.state.unfitness
         if let unfit = unfitToTakeOver ?? lacksData {
-            let reason = "\(me) can't take over: \(unfit)"
-            return answer(request, TemporaryUnfitness.explains(unfit) ? .tryAgain(reason) : .refused(reason))
+            let reason = "\(me) can't take over: \(unfit.text)"
+            return answer(request, unfit.code.isTemporary ? .tryAgain(reason) : .refused(reason))
         }
         ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
     }
@@ -53,27 +53,28 @@ extension Node {
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
         if let refusal = readinessRefusal(of: target) { return refusal }
-        if dryRun { return CommandAnswer(verdict: .accepted, lines: steps, target: target) }
+        if dryRun { return CommandAnswer(verdict: .accepted, content: steps, target: target) }
         var next = document
         next.switchover = SwitchoverIntent(target: target, from: me, term: raft.term, reason: reason)
         record(.switchover, .notice, "switching over from \(me) to \(target) (asked by \(reason))")
         drive(.propose(next))
-        return CommandAnswer(verdict: .accepted, lines: steps, target: target)
+        return CommandAnswer(verdict: .accepted, content: steps, target: target)
     }
 
-    private func steps(to target: MemberID, _ document: ClusterDocument) -> [String] {
+    private func steps(to target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
         let isMoving = document.member(target)?.region != document.primaryRegion
         var steps = ["checkpoint on \(me), clients go on writing"]
         if isMoving, document.durability.isQuorum {
             steps.insert("commits on \(me) wait for standbys in the region of \(target)", at: 0)
         }
-        steps += isMoving ? moveSteps(target, document) : loanSteps(target, document)
-        return steps + [
+        let votes = isMoving ? moveSteps(target, document) : loanSteps(target, document).map(AnswerLine.plain)
+        let rest = [
             "hold new clients, stop Postgres on \(me)",
             "\(target) stops replication on the standbys, compares their WAL positions and is promoted"
                 + " on timeline \(document.maximumTimeline + 1)",
             "the others follow \(target); \(me) comes back as a standby",
         ]
+        return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
     }
 
     /// Calls a switchover off. The rules then return a lent vote and restore the synchronous set.

@@ -109,7 +109,7 @@ extension Node {
 
     /// The boot wait holds back a member's votes, and has no bearing on what it acknowledges.
     private func isReady(_ member: MemberID, _ document: ClusterDocument) -> Bool {
-        let isFit = report(of: member)?.report.unfit?.hasPrefix(TemporaryUnfitness.bootWait.rawValue) ?? true
+        let isFit = report(of: member)?.report.unfitCode.map { $0 == .bootWait } ?? true
         return isFit && mayCount(member, document) && keepsUp(member)
     }
 

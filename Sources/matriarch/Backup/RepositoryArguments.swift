@@ -140,7 +140,7 @@ struct RepositoryArguments {
     }
 
     private static func refusal(toSecret text: String) -> String? {
-        PasswordText.problem(with: text)?.replacing("libpq may drop", with: "pgBackRest drops")
+        PasswordText.problem(with: text, for: "pgBackRest")
     }
 
     private func authority() throws(Problem) -> String? {

@@ -33,7 +33,7 @@ struct AccessCommand: Subcommand {
                 conversation.show(preview)
                 return .done
             }
-            let warnings = preview.answer.lines.filter { $0.hasPrefix("warning: ") }.map { $0 + "\n" }
+            let warnings = preview.answer.warnings.map { $0 + "\n" }
             guard warnings.isEmpty || Conversation.confirm(warnings.joined()) else { return .refused }
         }
         var away: [String] = []

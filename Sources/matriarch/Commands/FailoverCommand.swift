@@ -99,7 +99,7 @@ struct FailoverCommand: Subcommand {
             if invocation.entry.id == .failover { conversation.tell("Failover complete") }
             return finish(answer, under: before.primary)
         }
-        for line in answer.lines where line.hasPrefix("warning: ") { Transcript.complain(line + "\n") }
+        for line in answer.warnings { Transcript.complain(line + "\n") }
         if invocation.has("no-wait") {
             conversation.tell("Failover to \(target) has begun")
             return finish(answer, under: target)

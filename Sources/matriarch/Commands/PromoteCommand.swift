@@ -13,10 +13,8 @@ struct PromoteCommand: Subcommand {
         let arguments = invocation.arguments.filter { ["dry-run", "force"].contains($0.key) }
         if invocation.has("force"), !invocation.has("dry-run"), !invocation.has("yes") {
             let (code, plan) = ask(arguments.merging(["dry-run": "true"]) { $1 })
-            guard let lines = plan?.answer.lines else { return code }
-            guard conversation.isAgreed(to: lines, asks: lines.contains { $0.hasPrefix("warning: ") }) else {
-                return .refused
-            }
+            guard let plan = plan?.answer else { return code }
+            guard conversation.isAgreed(to: plan.lines, asks: !plan.warnings.isEmpty) else { return .refused }
         }
         let (code, accepted) = ask(arguments)
         guard let accepted else { return code }

@@ -17,8 +17,6 @@ struct ReleaseCommand: Subcommand {
     private static let askInterval = Duration.milliseconds(500)
     /// In this time an agent whose leader has just left with the release exits too.
     private static let exitTimeout = Duration.seconds(3)
-    /// An agent's refusal between the release and its exit.
-    private static let stopping = "the cluster is released"
 
     private struct Outcome {
         var code: ExitCode
@@ -35,11 +33,9 @@ struct ReleaseCommand: Subcommand {
             if code == .unreachable {
                 // An agent that is starting or exiting has the state, but no control socket.
                 if let code = releaseNode() { return code }
-            } else if failure?.contains(Self.stopping) != true,
-                code != .tryAgain || lastTry.isPast
-            {
+            } else if code != .tryAgain || lastTry.isPast {
                 let hint = "; if the others are released, stop matriarchd here and run this again"
-                let isAlone = code == .tryAgain && failure?.contains("no leader") == true
+                let isAlone = code == .tryAgain && conversation.status()?.writable != true
                 return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
             }
             Deadline.pause(Self.askInterval)

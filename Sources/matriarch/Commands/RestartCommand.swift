@@ -26,8 +26,8 @@ struct RestartCommand: Subcommand {
         }
         var done = CommandAnswer(verdict: .accepted)
         let code = roll { line in
-            done.lines.append(line)
-            conversation.tell(line)
+            done.content.append(line)
+            conversation.tell(line.printed)
         }
         if code == .done, invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
         return code
@@ -46,23 +46,23 @@ struct RestartCommand: Subcommand {
         return conversation.askForChange(name.map { ["node": $0] } ?? [:], silence: RestartCommand.silence)
     }
 
-    private func restart(_ name: String, _ tell: (String) -> Void) -> ExitCode {
+    private func restart(_ name: String, _ tell: (AnswerLine) -> Void) -> ExitCode {
         let (code, accepted) = ask(name)
-        accepted?.answer.lines.forEach(tell)
+        accepted?.answer.content.forEach(tell)
         return code
     }
 
     /// Restarts the replicas one by one, then switches over and restarts the former primary.
     ///
     /// - Parameter settling: how long to wait for a member that is about to be a standby.
-    func roll(settling: Duration = .seconds(30), _ tell: (String) -> Void) -> ExitCode {
+    func roll(settling: Duration = .seconds(30), _ tell: (AnswerLine) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
         guard let before = settledStatus(&poller, within: settling) else { return poller.code }
         guard before.writable || before.followsSource else {
             return fail(.tryAgain, "there is no writable primary: nothing is restarted")
         }
         for member in absentStandbys(before) {
-            tell("warning: \(member.name) is not restarted: it runs no standby (\(member.state.rawValue))")
+            tell(.warning("\(member.name) is not restarted: it runs no standby (\(member.state.rawValue))"))
         }
         var replicas: [String] = []
         for name in before.members.filter({ $0.role == .replica && $0.name != before.primary }).map(\.name) {
@@ -70,7 +70,7 @@ struct RestartCommand: Subcommand {
             let now =
                 replicas.isEmpty ? before : conversation.ask(.status, as: StatusReport.self).value ?? before
             if now.members.contains(where: { $0.name == name && $0.isReplayPaused == true }) {
-                tell("warning: \(name) is not restarted: \(PostgresReport.replayPaused)")
+                tell(.warning("\(name) is not restarted: \(PostgresReport.replayPaused)"))
                 continue
             }
             replicas.append(name)
@@ -90,8 +90,8 @@ struct RestartCommand: Subcommand {
             }
             let (code, accepted) = conversation.askForChange([:], command: .failover)
             guard let accepted else { return code }
-            accepted.answer.lines.filter { $0.hasPrefix("warning: ") }.forEach(tell)
-            tell("Switching over from \(primary)")
+            accepted.answer.content.filter(\.isWarning).forEach(tell)
+            tell(.plain("Switching over from \(primary)"))
             let waited = wait { $0.writable && $0.primary != primary && streams(primary, $0) }
             guard waited == .done else { return stopped(at: primary, waited) }
         }

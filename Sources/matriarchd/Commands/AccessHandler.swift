@@ -93,11 +93,10 @@ final class AccessHandler {
 
     private func reset(_ call: ControlCall) {
         guard call.arguments["dry-run"] != nil else { return change(to: nil, call, call.conclude) }
-        let line =
-            policy == nil
-            ? "no rules are set, so nothing would be changed"
-            : "warning: the rules would be removed, and every role with a password could log in from anywhere"
-        call.conclude(CommandAnswer(verdict: .accepted, lines: [line]))
+        let risk = "the rules would be removed, and every role with a password could log in from anywhere"
+        let line: AnswerLine =
+            policy == nil ? .plain("no rules are set, so nothing would be changed") : .warning(risk)
+        call.conclude(CommandAnswer(verdict: .accepted, content: [line]))
     }
 
     /// The command line sends the content of the files in place of the operand.
@@ -116,12 +115,13 @@ final class AccessHandler {
             var outcome = Self.outcome(of: trials, proposal)
             guard outcome.verdict == .accepted else { return call.conclude(outcome) }
             if call.arguments["dry-run"] != nil {
-                outcome.lines.insert("the rules are valid, and would replace the present ones", at: 0)
+                outcome.content.insert(
+                    .plain("the rules are valid, and would replace the present ones"), at: 0)
                 return call.conclude(outcome)
             }
             self.change(to: wanted, call) { [outcome] answer in
                 var answer = answer
-                answer.lines += outcome.lines
+                answer.content += outcome.content
                 call.conclude(answer)
             }
         }
@@ -141,10 +141,8 @@ final class AccessHandler {
         }
         var seen: Set<AccessError> = []
         let warnings = trials.flatMap(\.trial.warnings).filter { seen.insert($0).inserted }
-        let lines =
-            warnings.map { "warning: \(proposal.locate($0))" }
-            + untested.map { "warning: not tested on \($0)" }
-        return CommandAnswer(verdict: .accepted, lines: lines)
+        let lines = warnings.map { "\(proposal.locate($0))" } + untested.map { "not tested on \($0)" }
+        return CommandAnswer(verdict: .accepted, content: lines.map(AnswerLine.warning))
     }
 
     // MARK: trying

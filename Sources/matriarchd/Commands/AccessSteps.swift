@@ -53,8 +53,8 @@ struct AccessSteps {
         let names = present == between ? pending.joined(separator: ", ") : node.me.name
         guard needsAliases else {
             var answer = first
-            answer.lines.append(
-                "warning: clients still pass two proxies: repeat this command when it has reached \(names)")
+            answer.content.append(
+                .warning("clients still pass two proxies: repeat this command when it has reached \(names)"))
             return done(answer)
         }
         let reason =

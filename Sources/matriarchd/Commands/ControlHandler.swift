@@ -96,7 +96,7 @@ final class ControlHandler: ControlServerDelegate {
         case .clusterPromote:
             call.submit(
                 .promoteCluster(dryRun: arguments["dry-run"] != nil, force: arguments["force"] != nil))
-        case .release: call.submit(.release(dryRun: arguments["dry-run"] != nil))
+        case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
             call.fail(.usage, "\(entry.name) is not for the agent")
@@ -106,6 +106,14 @@ final class ControlHandler: ControlServerDelegate {
     func controlClientLeft(_ id: ControlRequestID) {
         followers[id] = nil
         switching.remove(id)
+    }
+
+    /// The command line begins with a dry run, and waits for an agent that is about to exit.
+    private func release(_ call: ControlCall) {
+        let isDryRun = call.arguments["dry-run"] != nil
+        call.request(.release(dryRun: isDryRun)) {
+            isDryRun && $0.reasonCode == .released ? call.fail(.unreachable, $0.reason) : call.conclude($0)
+        }
     }
 
     private func doctor(_ call: ControlCall) {
@@ -262,12 +270,12 @@ final class ControlHandler: ControlServerDelegate {
             let wish = SwitchoverWaits.Wish(command) { [self] answer in
                 switching.remove(call.id)
                 var answer = answer
-                if answer.target != nil { answer.lines += warnings.map { "warning: " + $0 } }
+                if answer.target != nil { answer.content += warnings.map(AnswerLine.warning) }
                 guard answer.target != nil, call.arguments["dry-run"] != nil else {
                     return call.conclude(answer)
                 }
                 helpers.sessionOrders.forecast { lines in
-                    answer.lines += lines
+                    answer.content += lines.map(AnswerLine.plain)
                     call.conclude(answer)
                 }
             }

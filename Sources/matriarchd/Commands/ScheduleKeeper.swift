@@ -155,16 +155,15 @@ final class ScheduleKeeper {
         environment["MATRIARCH_RUNTIME_DIRECTORY"] = runtimeDirectory
         do {
             let child = try ChildProcess.spawn(
-                executable: try Sidecar.path(of: "matriarch"), arguments: ["restart", "--rolling"],
+                executable: try Sidecar.path(of: "matriarch"), arguments: ["restart", "--rolling", "--json"],
                 environment: environment, standardOutput: .capture(limit: 64 * 1024),
                 standardError: .capture(limit: 1024), deathSignal: SIGKILL)
             let exit = child.wait() ?? .unknown
-            guard exit.isSuccess else {
-                let lines = child.captured(.error).split(separator: "\n")
-                let why = lines.map { $0.trimmingPrefix("matriarch: ") }.joined(separator: "; ")
-                return "failed: \(why.isEmpty ? "\(exit)" : why)"
+            let answer = JSON.read(CommandAnswer.self, from: child.captured(.output).utf8)
+            guard exit.isSuccess, let warnings = answer?.warnings else {
+                return
+                    "failed: \(answer?.reason?.replacing("\n", with: "; ") ?? "\(exit) \(child.captured(.error))")"
             }
-            let warnings = child.captured(.output).split(separator: "\n").filter { $0.hasPrefix("warning: ") }
             return warnings.isEmpty ? nil : (["is done"] + warnings).joined(separator: "; ")
         } catch { return "failed: \(error)" }
     }

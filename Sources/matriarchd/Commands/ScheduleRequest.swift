@@ -42,8 +42,10 @@ struct ScheduleRequest {
         call.request(.schedule(change: .add(command: command))) { [call] answer in
             var answer = answer
             answer.target = member
-            answer.lines = ["a \(command.text) is scheduled for \(command.date)"]
-            if isPaused { answer.lines.append("warning: it is dropped if the cluster is still paused then") }
+            answer.content = [.plain("a \(command.text) is scheduled for \(command.date)")]
+            if isPaused {
+                answer.content.append(.warning("it is dropped if the cluster is still paused then"))
+            }
             call.conclude(answer)
         }
     }

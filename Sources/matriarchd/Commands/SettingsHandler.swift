@@ -140,9 +140,9 @@ final class SettingsHandler {
         node.request(.configure(change)) { answer in
             var answer = answer
             if answer.verdict == .accepted, isOfPostgres {
-                answer.lines = SettingsHandler.qualified(answer.lines, of: change, trials, silent)
-                answer.lines += SettingsHandler.remarks(on: trials, silent)
-                if let warning { answer.lines.append(warning) }
+                answer.content = SettingsHandler.qualified(answer.content, of: change, trials, silent)
+                answer.content += SettingsHandler.remarks(on: trials, silent)
+                if let warning { answer.content.append(.warning(warning)) }
             }
             done(answer)
         }
@@ -185,8 +185,7 @@ final class SettingsHandler {
         guard change.mode ?? mode != .off, let level = weakCommitLevel(in: change.set + kept) else {
             return nil
         }
-        return
-            "warning: synchronous_commit = \(level) has no effect once the cluster replicates synchronously"
+        return "synchronous_commit = \(level) has no effect once the cluster replicates synchronously"
     }
 
     /// The reason not to submit the change to the leader; nil when there is none.
@@ -217,43 +216,37 @@ final class SettingsHandler {
 
     /// Corrects the leader's "set on all members" for members that overrule a setting or did not answer.
     private static func qualified(
-        _ lines: [String], of change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)],
+        _ lines: [AnswerLine], of change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)],
         _ silent: [String]
-    ) -> [String] {
+    ) -> [AnswerLine] {
         lines.map { line in
-            guard let name = change.set.map(\.name).first(where: { line.hasPrefix($0 + ": ") }) else {
-                return line
-            }
+            guard let name = change.set.map(\.name).first(where: { line == .set($0) }) else { return line }
             let without = trials.filter { $0.trial.overruled.contains(name) }.map(\.member) + silent
             if without.isEmpty { return line }
-            return "\(name): set for the cluster, but not in force on \(without.joined(separator: ", "))"
+            return .plain(
+                "\(name): set for the cluster, but not in force on \(without.joined(separator: ", "))")
         }
     }
 
     private static func remarks(
         on trials: [(member: String, trial: SettingsTrial)], _ silent: [String]
-    ) -> [String] {
-        var lines: [String] = []
-        let waiting = Set(trials.flatMap(\.trial.needRestart)).sorted()
-        if !waiting.isEmpty {
-            lines.append(
-                "\(waiting.joined(separator: ", ")): a new value comes into force with a restart "
-                    + "(`matriarch restart --rolling`)")
-        }
-        for (member, trial) in trials where !trial.overruled.isEmpty {
+    ) -> [AnswerLine] {
+        let waiting = Set(trials.flatMap(\.trial.needRestart)).sorted().joined(separator: ", ")
+        let restart =
+            "\(waiting): a new value comes into force with a restart (`matriarch restart --rolling`)"
+        var warnings = trials.filter { !$0.trial.overruled.isEmpty }.map { member, trial in
             let names = trial.overruled.joined(separator: ", ")
             let resets = trial.overruled.map { "alter system reset \($0); " }.joined()
-            lines.append(
-                "warning: `alter system` on \(member) overrides \(names); run there: \(resets)"
-                    + "select pg_reload_conf()")
+            return
+                "`alter system` on \(member) overrides \(names); run there: \(resets)select pg_reload_conf()"
         }
-        for (member, trial) in trials {
-            if let obstacle = trial.obstacle { lines.append("warning: not tested on \(member): \(obstacle)") }
+        warnings += trials.compactMap { member, trial in
+            trial.obstacle.map { "not tested on \(member): \($0)" }
         }
         if !silent.isEmpty {
-            lines.append(
-                "warning: not tested on \(silent.joined(separator: ", ")): no readable answer came in time")
+            warnings.append(
+                "not tested on \(silent.joined(separator: ", ")): no readable answer came in time")
         }
-        return lines
+        return (waiting.isEmpty ? [] : [.plain(restart)]) + warnings.map(AnswerLine.warning)
     }
 }

@@ -70,8 +70,7 @@ final class ProxyLink {
             case .connected: self?.connected()
             case .lost(let reason): self?.lost(reason)
             // Right after a switchover the former primary's last news of another is of an older epoch.
-            case .refused(let reason) where reason.hasPrefix("epoch "):
-                Log.info("the proxy keeps its route: \(reason)")
+            case .ignored(let reason): Log.info("the proxy keeps its route: \(reason)")
             case .refused(let reason): Log.error("the proxy refuses this agent: \(reason)")
             }
         }
@@ -168,9 +167,9 @@ final class ProxyLink {
 
     private func order(_ route: Route) -> ProxyDirective? {
         switch route {
-        case .hold(Route.upgradeReason): return .hold(reason: ProxyDirective.patientReason)
-        case .hold(StandbySource.refusal): return .hold(reason: ProxyDirective.lastingReason)
-        case .hold(let reason): return .hold(reason: reason)
+        case .hold(_, .upgrade): return .hold(reason: StandingHold.patient.rawValue)
+        case .hold(_, .standbyCluster): return .hold(reason: StandingHold.lasting.rawValue)
+        case .hold(let reason, _): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
             return self.order(epoch, host, port, validUntil, cutAt: validUntil + lease)
         case .stay(let epoch, let host, let port, let until, _):

@@ -260,6 +260,7 @@ final class Agent {
             messages: { [unowned self] message in
                 switch message {
                 case .progress(let text): feed(.postgresProgress(job, text))
+                case .waiting(let text): feed(.postgresProgress(job, text, isWaiting: true))
                 case .copied(let copied):
                     publisher.copied = copied
                     feed(.postgresProgress(job, "\(copied)"))

@@ -1,3 +1,5 @@
+internal import Supervision
+
 /// Hashes what a value encodes. As in JSON with sorted keys, the order of the keys does not count.
 ///
 /// Each leaf adds a hash of its path and its value to one sum.
@@ -54,7 +56,10 @@ struct DigestEncoder: Encoder {
         private func field(_ key: Key) -> DigestEncoder { encoder.below(hash(text: key.stringValue)) }
 
         func encodeNil(forKey key: Key) { field(key).encodeNil() }
-        func encode(_ value: some Encodable, forKey key: Key) throws { try value.encode(to: field(key)) }
+        func encode(_ value: some Encodable, forKey key: Key) throws {
+            // A code repeats what the text beside it says.
+            if type(of: value) != ReasonCode.self { try value.encode(to: field(key)) }
+        }
         func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
             field(key).unkeyedContainer()
         }

@@ -75,7 +75,7 @@ public struct StepDigest: Sendable, CustomStringConvertible {
             add("route", with: epoch, host, port, until)
         case .route(.stay(let epoch, let host, let port, let until, let isSwitchover)):
             add("stay", with: epoch, host, port, until, isSwitchover)
-        case .route(.hold(let reason)): add("hold", with: reason)
+        case .route(.hold(let reason, _)): add("hold", with: reason)
         case .connect(let peers): add("connect", with: peers)
         case .answer(let request, let answer): add("answer", with: request, answer)
         case .record(let event): add("record", with: event)

@@ -33,8 +33,8 @@ struct CloneNeeds {
                 context.note(text, ifNewAbout: "clone")
                 return
             }
-            let text = ClonePlan.waiting + list(vital)
-            if text != told { context.tell(.progress(text)) }
+            let text = "waiting until this machine has \(list(vital))"
+            if text != told { context.tell(.waiting(text)) }
             if context.verified.isNews("clone", text) { context.note("nothing is copied yet: \(text)") }
             told = text
             if end.isPast { throw PostgresError.refused(doing, "still \(text)") }
