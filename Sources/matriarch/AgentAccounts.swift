@@ -76,7 +76,7 @@ extension Conversation {
     /// Sends an `AccountStep` or a `RelayStep`. The answer is nil when the local agent can't be asked.
     func progress(after step: some Encodable) -> AccountProgress? {
         guard let payload = try? JSON.text(of: step) else { return nil }
-        let reply = ask(.accountRequest, ["matter": payload], as: AccountProgress.self, silence: .seconds(10))
+        let reply = ask(.accountRequest, [.matter: payload], as: AccountProgress.self, silence: .seconds(10))
         if reply.code == .tryAgain { return AccountProgress(.silent, reply.failure ?? reply.code.meaning) }
         return reply.value
     }

@@ -14,7 +14,7 @@ enum URLFormat: String, CaseIterable {
 
     /// The format that a command line asks for. Prints the usage error and returns nil for an unknown one.
     static func chosen(by invocation: Invocation) -> URLFormat? {
-        guard let name = invocation["format"] else { return .libpq }
+        guard let name = invocation[.format] else { return .libpq }
         if let format = URLFormat(rawValue: name) { return format }
         let known = allCases.map(\.rawValue).joined(separator: ", ")
         warn("--format \(name): must be one of: \(known)")
@@ -54,7 +54,7 @@ struct ConnectionURL {
 
     /// The host of `--host`, or none. Prints the usage error and returns nil for a bad one.
     static func hosts(namedBy invocation: Invocation) -> [Host]? {
-        guard let name = invocation["host"] else { return [] }
+        guard let name = invocation[.host] else { return [] }
         if Config.PeerAddress.isHost(name), !name.contains("%") { return [Host(address: name)] }
         warn("--host \(name): must be one host name or IP address, without a port")
         return nil

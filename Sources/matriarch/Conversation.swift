@@ -29,12 +29,13 @@ struct Conversation {
     ///   - command: the command to send, if it is not the one that was typed.
     ///   - each: gets every value as it comes; nil for one that can't be read.
     func ask<Value: Decodable>(
-        _ command: CommandID? = nil, _ arguments: [String: String] = [:], as type: Value.Type,
+        _ command: CommandID? = nil, _ arguments: Arguments = [:], as type: Value.Type,
         silence: Duration? = .seconds(30), onLine: (String) -> Void = { _ in },
         each: (Value?, _ json: [UInt8]) -> Void = { _, _ in }
     ) -> Reply<Value> {
         var reply = Reply<Value>(code: .refused)
-        let request = ControlRequest(command: (command ?? invocation.entry.id).rawValue, arguments: arguments)
+        let named = Dictionary(uniqueKeysWithValues: arguments.map { ($0.rawValue, $1) })
+        let request = ControlRequest(command: (command ?? invocation.entry.id).rawValue, arguments: named)
         do {
             let end = try ControlClient(socketPath: socketPath).run(request, silence: silence) { answer in
                 if case .line(let text) = answer { onLine(text) }
@@ -72,7 +73,7 @@ struct Conversation {
     ///
     /// - Parameter willRetry: the caller asks again, so a `tryAgain` is not printed.
     func askForChange(
-        _ arguments: [String: String], command: CommandID? = nil, silence: Duration = .seconds(30),
+        _ arguments: Arguments, command: CommandID? = nil, silence: Duration = .seconds(30),
         willRetry: Bool = false
     ) -> (code: ExitCode, accepted: Accepted?) {
         let reply = ask(command, arguments, as: CommandAnswer.self, silence: silence, onLine: tell)
@@ -94,7 +95,7 @@ struct Conversation {
     /// agent checks the permission first, and then refuses `--force` with `--region` without doing or
     /// recording anything.
     private static let permissionProbe = (
-        command: CommandID.failover, arguments: ["force": "true", "region": "none", "dry-run": "true"]
+        command: CommandID.failover, arguments: [Flag.force: "true", .region: "none", .dryRun: "true"]
     )
 
     /// Nil when the caller may command a failover. Otherwise prints the refusal and returns the exit code.
@@ -112,7 +113,7 @@ struct Conversation {
     /// Shows a plan, on stderr since stdout has one value with `--json`, and has the operator agree.
     func isAgreed(to plan: [String], asks: Bool = true) -> Bool {
         for line in plan { Transcript.complain("- \(line)\n") }
-        return invocation.has("yes") || !asks || Self.confirm()
+        return invocation.has(.yes) || !asks || Self.confirm()
     }
 
     /// Asks the operator on stderr, since stdout has one value with `--json`.
@@ -124,8 +125,8 @@ struct Conversation {
     }
 
     /// The arguments that go to the agent, without the flags that only the command line acts on.
-    var agentArguments: [String: String] {
-        let ours = ["all", "json", "watch", "no-wait", "yes"]
+    var agentArguments: Arguments {
+        let ours = [Flag.all, .json, .watch, .noWait, .yes]
         return invocation.arguments.filter { !ours.contains($0.key) }
     }
 }

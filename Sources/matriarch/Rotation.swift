@@ -15,7 +15,7 @@ struct Rotation {
 
     let conversation: Conversation
     /// The arguments that say what is rotated.
-    let subject: [String: String]
+    let subject: Arguments
 
     private static let retryInterval = Duration.milliseconds(500)
     private static let timeout = Duration.seconds(60)
@@ -24,7 +24,7 @@ struct Rotation {
 
     /// What this node's files hold. The agent refuses this as it would refuse the rotation.
     func progress() throws(Failure) -> RotationProgress {
-        let question = subject.merging(["dry-run": "true"]) { $1 }
+        let question = subject.merging([.dryRun: "true"]) { $1 }
         let reply = conversation.ask(nil, question, as: RotationProgress.self)
         guard let progress = reply.value else { throw Failure(reply.code, reply.failure) }
         return progress
@@ -39,7 +39,7 @@ struct Rotation {
     /// Submits the new values, and waits until they are in force and in this node's file.
     ///
     /// - Parameter lack: what a status that knows of the rotation still lacks; nil when it lacks nothing.
-    func carryOut(_ values: [String: String], lack: (StatusReport, SecurityStatus) -> String?)
+    func carryOut(_ values: Arguments, lack: (StatusReport, SecurityStatus) -> String?)
         throws(Failure) -> (StatusReport, RotationProgress)
     {
         let request = subject.merging(values) { $1 }
@@ -68,7 +68,7 @@ struct Rotation {
     }
 
     /// - Returns: the version of the document that holds the rotation.
-    private func submit(_ request: [String: String]) throws(Failure) -> Version {
+    private func submit(_ request: Arguments) throws(Failure) -> Version {
         for attempt in 1...Self.attempts {
             let (code, accepted) = conversation.askForChange(request, willRetry: attempt < Self.attempts)
             if let version = accepted?.answer.document { return version }
@@ -79,7 +79,7 @@ struct Rotation {
     }
 
     /// - Returns: nil when the new leader can't take it yet.
-    private func submitAgain(_ request: [String: String]) throws(Failure) -> Version? {
+    private func submitAgain(_ request: Arguments) throws(Failure) -> Version? {
         let (code, accepted) = conversation.askForChange(request, willRetry: true)
         if code == .refused { throw Failure(code, nil) }
         if accepted == nil { Deadline.pause(Self.retryInterval) }

@@ -33,7 +33,7 @@ struct ArgumentParserTests {
     @Test func aCommandMayTakeAWord() throws {
         #expect(
             try run("member", "remove", "pg2", "--no-wait").arguments == ["node": "pg2", "no-wait": "true"])
-        #expect(try run("member", "--json", "remove", "--", "--odd").arguments["node"] == "--odd")
+        #expect(try run("member", "--json", "remove", "--", "--odd").arguments[.node] == "--odd")
     }
 
     @Test func whatIsForAnotherProgramIsLeftAlone() throws {
@@ -47,8 +47,8 @@ struct ArgumentParserTests {
         let invocation = try run("switchover", "--dry-run")
         #expect(invocation.entry.name == "failover")
         #expect(invocation.typedName == "switchover")
-        #expect(invocation.has("dry-run"))
-        #expect(!invocation.has("no-wait"))
+        #expect(invocation.has(.dryRun))
+        #expect(!invocation.has(.noWait))
     }
 
     @Test(arguments: [

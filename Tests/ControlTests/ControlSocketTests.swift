@@ -51,7 +51,7 @@ struct ControlFrameTests {
 struct ControlSocketTests {
     @Test func linesDataAndExitComeInOrder() throws {
         let agent = try TestAgent { server, id, entry, arguments, _ in
-            server.send(id, line: "\(entry.name) to \(arguments["to"] ?? "the best")")
+            server.send(id, line: "\(entry.name) to \(arguments[.to] ?? "the best")")
             server.send(id, data: Array(#"{"target":"pg2"}"#.utf8))
             server.finish(id, .refused, reason: "pg2 lags")
             server.send(id, line: "too late")

@@ -66,7 +66,7 @@ import Testing
     /// - Returns: the lines that the command tells.
     private func roll(_ pair: Pair, settling: Duration? = nil) throws -> [String] {
         let agent = try TestAgent { server, id, entry, arguments, _ in
-            if entry.name != "status" { pair.grant(entry.name, arguments["node"]) }
+            if entry.name != "status" { pair.grant(entry.name, arguments[.node]) }
             let answer: any Encodable =
                 entry.name == "status" ? pair.status() : CommandAnswer(verdict: .accepted)
             guard let json = try? JSONEncoder().encode(answer) else { return server.finish(id, .refused) }

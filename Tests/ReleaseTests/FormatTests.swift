@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test func whatAgentsAskEachOtherIsAFormat() {
-        let known = Format.all.map { String(reflecting: $0.type) } + ["Swift.String"]
+        let known = Format.all.map { String(reflecting: $0.type) } + ["Swift.String", "Proxy.SessionTally"]
         for type in PeerRequests.all.flatMap(\.types) {
             let element = String(reflecting: type).replacing(#/Swift\.(Array|Optional)<|>/#, with: "")
             #expect(known.contains(element), "add \(element) to Format.all")

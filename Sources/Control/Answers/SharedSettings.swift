@@ -28,13 +28,13 @@ public struct SettingsRefusal: Error, Equatable, CustomStringConvertible {
 
 extension SettingsChange {
     /// - Parameter arguments: of `matriarch config set` or `reset`, by the names in the table of commands.
-    public init(_ arguments: [String: String]) throws(SettingsRefusal) {
-        func lines(_ key: String) -> [String] {
+    public init(_ arguments: Arguments) throws(SettingsRefusal) {
+        func lines(_ key: Flag) -> [String] {
             arguments[key]?.split(separator: "\n").map(String.init) ?? []
         }
         self =
-            try arguments["keys"] == nil
-            ? SettingsChange(setting: lines("settings")) : SettingsChange(resetting: lines("keys"))
+            try arguments[.keys] == nil
+            ? SettingsChange(setting: lines(.settings)) : SettingsChange(resetting: lines(.keys))
     }
 
     /// - Parameter words: each `KEY=VALUE`.

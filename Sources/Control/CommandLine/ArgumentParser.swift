@@ -5,8 +5,8 @@ public struct Invocation: Equatable, Sendable {
     public let entry: CommandEntry
     /// The name that was typed: the entry's own or an alias.
     public let typedName: String
-    /// Flags by name without dashes; switches are "true". Without `config` and `help`.
-    public var arguments: [String: String]
+    /// Without `config` and `help`.
+    public var arguments: Arguments
     /// The settings file that was named.
     public var config: String?
     /// What another program is to be given.
@@ -14,9 +14,9 @@ public struct Invocation: Equatable, Sendable {
     /// Empty unless it was typed in the words of another tool.
     public var assumptions = Assumptions()
 
-    public var wantsJSON: Bool { has("json") }
-    public func has(_ flag: String) -> Bool { arguments[flag] != nil }
-    public subscript(flag: String) -> String? { arguments[flag] }
+    public var wantsJSON: Bool { has(.json) }
+    public func has(_ flag: Flag) -> Bool { arguments[flag] != nil }
+    public subscript(flag: Flag) -> String? { arguments[flag] }
 }
 
 /// What a command line asks for.
@@ -163,22 +163,21 @@ public enum ArgumentParser {
     private static func invocation(
         _ entry: CommandEntry, _ typed: String, _ given: [Given]
     ) throws(UsageError) -> Invocation {
-        var arguments: [String: String] = [:]
+        var arguments: Arguments = [:]
         for flag in given {
-            if entry.flag(flag.name)?.value == nil, flag.value != nil {
-                throw usage("--\(flag.name): takes no value", entry)
-            }
+            guard let known = entry.flag(flag.name) else { continue }
+            if known.value == nil, flag.value != nil { throw usage("--\(flag.name): takes no value", entry) }
             if flag.value == "" { throw usage("--\(flag.name): the value is empty", entry) }
-            if entry.flag(flag.name)?.isRepeated == true, let value = flag.value {
+            if known.isRepeated, let value = flag.value {
                 if value.unicodeScalars.contains("\n") {
                     throw usage("--\(flag.name): has a line break", entry)
                 }
-                arguments[flag.name] = (arguments[flag.name].map { $0 + "\n" } ?? "") + value
-            } else if arguments.updateValue(flag.value ?? "true", forKey: flag.name) != nil {
+                arguments[known.id] = (arguments[known.id].map { $0 + "\n" } ?? "") + value
+            } else if arguments.updateValue(flag.value ?? "true", forKey: known.id) != nil {
                 throw usage("--\(flag.name): is given twice", entry)
             }
         }
-        let config = arguments.removeValue(forKey: "config")
+        let config = arguments.removeValue(forKey: .config)
         return Invocation(entry: entry, typedName: typed, arguments: arguments, config: config)
     }
 

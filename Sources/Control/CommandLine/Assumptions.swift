@@ -29,7 +29,7 @@ public struct Assumptions: Equatable, Sendable {
 extension Invocation {
     /// Whether it restarts or clones a member of that name. patronictl has the cluster's name in that place.
     public func namesAsMember(_ name: String) -> Bool {
-        [.restart, .reinit].contains(entry.id) && self["node"] == name
+        [.restart, .reinit].contains(entry.id) && self[.node] == name
     }
 
     /// The invocation with the target that its assumptions mean, if they hold in this cluster.
@@ -53,7 +53,7 @@ extension Invocation {
         switch assumptions.target {
         case nil: break
         case .thisNode: target = status.node
-        case .clusterOrMember(status.cluster) where has("to") || !members.contains(status.cluster): break
+        case .clusterOrMember(status.cluster) where has(.to) || !members.contains(status.cluster): break
         case .clusterOrMember(status.cluster):
             throw usage("\(status.cluster) is the cluster and a member: use --to NODE, or no name")
         case .clusterOrMember(let name):
@@ -65,7 +65,7 @@ extension Invocation {
             target = name
         }
         var settled = self
-        if let target, let other = settled.arguments.updateValue(target, forKey: "to"), other != target {
+        if let target, let other = settled.arguments.updateValue(target, forKey: .to), other != target {
             throw usage("both \(target) and \(other) are to become the primary: use --to NODE alone")
         }
         return settled

@@ -1,20 +1,20 @@
 extension CommandTable {
     /// The flags that name a repository and open it. `RepositoryArguments` reads them.
     public static let repositoryFlags = [
-        CommandFlag("repository", "PLACE", help: "a directory that all members share, or s3://BUCKET/PREFIX"),
-        CommandFlag("passphrase-file", "FILE", help: "its one line encrypts the repository; - for stdin"),
-        CommandFlag("s3-endpoint", "HOST", help: "HOST[:PORT] or an https:// URL"),
-        CommandFlag("s3-region", "REGION", help: "us-east-1 when left out"),
-        CommandFlag("s3-uri-style", "STYLE", help: "host or path; when left out, host for Amazon only"),
-        CommandFlag("s3-ca-file", "FILE", help: "certificates (PEM) to trust in place of the system's"),
+        CommandFlag(.repository, "PLACE", help: "a directory that all members share, or s3://BUCKET/PREFIX"),
+        CommandFlag(.passphraseFile, "FILE", help: "its one line encrypts the repository; - for stdin"),
+        CommandFlag(.s3Endpoint, "HOST", help: "HOST[:PORT] or an https:// URL"),
+        CommandFlag(.s3Region, "REGION", help: "us-east-1 when left out"),
+        CommandFlag(.s3UriStyle, "STYLE", help: "host or path; when left out, host for Amazon only"),
+        CommandFlag(.s3CaFile, "FILE", help: "certificates (PEM) to trust in place of the system's"),
         CommandFlag(
-            "s3-key-file", "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
-        CommandFlag("option", "KEY=VALUE", help: "an option of pgBackRest; may be repeated", repeated: true),
-        CommandFlag("option-file", "FILE", help: "secret options, one on each line; - for stdin"),
+            .s3KeyFile, "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
+        CommandFlag(.option, "KEY=VALUE", help: "an option of pgBackRest; may be repeated", repeated: true),
+        CommandFlag(.optionFile, "FILE", help: "secret options, one on each line; - for stdin"),
     ]
 
     private static func from(_ usual: String) -> CommandFlag {
-        CommandFlag("from", "first|second", help: "which repository; \(usual) when left out")
+        CommandFlag(.from, "first|second", help: "which repository; \(usual) when left out")
     }
 
     static let backups: [CommandEntry] = [
@@ -31,18 +31,18 @@ extension CommandTable {
                 Keys and options are for each repository that the same call names, and else for the first.
                 """,
             flags: repositoryFlags + [
-                CommandFlag("second-repository", "PLACE", help: "all backups and WAL also go there; or off"),
-                CommandFlag("full-every", "DURATION", help: "between full backups, or off; at first 7d"),
+                CommandFlag(.secondRepository, "PLACE", help: "all backups and WAL also go there; or off"),
+                CommandFlag(.fullEvery, "DURATION", help: "between full backups, or off; at first 7d"),
                 CommandFlag(
-                    "diff-every", "DURATION", help: "between differential backups, or off; at first 1d"),
-                CommandFlag("verify-every", "DURATION", help: "between restore tests, or off; at first 7d"),
-                CommandFlag("at", "HH:MM", help: "when daily and weekly backups begin, in UTC; at first any"),
-                CommandFlag("keep", "DAYS", help: "how far back a restore can go; at first 14"),
+                    .diffEvery, "DURATION", help: "between differential backups, or off; at first 1d"),
+                CommandFlag(.verifyEvery, "DURATION", help: "between restore tests, or off; at first 7d"),
+                CommandFlag(.at, "HH:MM", help: "when daily and weekly backups begin, in UTC; at first any"),
+                CommandFlag(.keep, "DAYS", help: "how far back a restore can go; at first 14"),
                 CommandFlag(
-                    "archive-timeout", "DURATION", help: "how long WAL may wait unarchived; at first 60s"),
-                CommandFlag("off", help: "end backups and archiving; the repository stays as it is"),
-                CommandFlag("dry-run", help: "test the repository, and only say what would be done"),
-                CommandFlag("yes", help: "replace your own archive_command; go on without absent members"),
+                    .archiveTimeout, "DURATION", help: "how long WAL may wait unarchived; at first 60s"),
+                CommandFlag(.off, help: "end backups and archiving; the repository stays as it is"),
+                CommandFlag(.dryRun, help: "test the repository, and only say what would be done"),
+                CommandFlag(.yes, help: "replace your own archive_command; go on without absent members"),
             ],
             place: .agent),
         CommandEntry(
@@ -54,7 +54,7 @@ extension CommandTable {
                 """,
             flags: [
                 CommandFlag(
-                    "type", "TYPE",
+                    .type, "TYPE",
                     help: "full (default), diff (changes since the last full) or incr (since the last backup)"
                 )
             ], place: .agent),
@@ -76,7 +76,7 @@ extension CommandTable {
                 The test goes on if the command is interrupted; `matriarch backup list` shows its result.
                 """,
             flags: [
-                CommandFlag("node", "NODE", help: "the member that restores; a standby when left out"),
+                CommandFlag(.node, "NODE", help: "the member that restores; a standby when left out"),
                 from("the first"),
             ],
             place: .agent),
@@ -94,18 +94,18 @@ extension CommandTable {
                 the first member of a new cluster.
                 """,
             flags: [
-                CommandFlag("to-time", "TIME", help: "restore what was committed up to this time"),
-                CommandFlag("to-lsn", "LSN", help: "restore what was written before this WAL position"),
-                CommandFlag("latest", help: "restore all that there is"),
+                CommandFlag(.toTime, "TIME", help: "restore what was committed up to this time"),
+                CommandFlag(.toLsn, "LSN", help: "restore what was written before this WAL position"),
+                CommandFlag(.latest, help: "restore all that there is"),
                 CommandFlag(
-                    "major", "N",
+                    .major, "N",
                     help: "take PostgreSQL N where the target lies in two versions"),
-                CommandFlag("bin-directory", "DIR", help: "the programs of the version that is restored"),
-                CommandFlag("directory", "DIR", help: "a new or empty directory for the copy"),
-                CommandFlag("port", "N", help: "the copy's port on 127.0.0.1"),
-                CommandFlag("new-cluster", help: "begin a new cluster on this node, instead of a copy"),
+                CommandFlag(.binDirectory, "DIR", help: "the programs of the version that is restored"),
+                CommandFlag(.directory, "DIR", help: "a new or empty directory for the copy"),
+                CommandFlag(.port, "N", help: "the copy's port on 127.0.0.1"),
+                CommandFlag(.newCluster, help: "begin a new cluster on this node, instead of a copy"),
                 from("the one in better order"),
-                CommandFlag("dry-run", help: "only say what would be restored"),
+                CommandFlag(.dryRun, help: "only say what would be restored"),
                 neverAsked,
             ] + repositoryFlags,
             place: .agent),

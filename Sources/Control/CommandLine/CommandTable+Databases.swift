@@ -16,7 +16,7 @@ extension CommandTable {
                 `matriarch restart`; a Postgres that does not start with a new value starts with the old one,
                 and says so.
                 """,
-            operand: CommandOperand("KEY=VALUE", key: "settings", isRepeated: true),
+            operand: CommandOperand(.settings, "KEY=VALUE", isRepeated: true),
             flags: [noWait], place: .agent),
         CommandEntry(
             id: .configReset, summary: "Reset cluster-wide settings.",
@@ -24,18 +24,18 @@ extension CommandTable {
                 Postgres settings return to what each member's postgresql.conf says, and Matriarch's to their
                 defaults.
                 """,
-            operand: CommandOperand("KEY", key: "keys", isRepeated: true),
+            operand: CommandOperand(.keys, "KEY", isRepeated: true),
             flags: [noWait], place: .agent),
     ]
 
-    private static let name = CommandOperand("NAME")
-    private static let app = CommandOperand("APP")
-    private static let superuser = CommandFlag("superuser", help: "may do anything in any database")
+    private static let name = CommandOperand(.name)
+    private static let app = CommandOperand(.app)
+    private static let superuser = CommandFlag(.superuser, help: "may do anything in any database")
     /// Of `url` and `attach`.
     static let urlFormat = CommandFlag(
-        "format", "FORMAT", help: "libpq (all members; the default), single (one host) or jdbc")
+        .format, "FORMAT", help: "libpq (all members; the default), single (one host) or jdbc")
     static let urlHost = CommandFlag(
-        "host", "NAME", help: "name only this host: a DNS name, a virtual IP or a load balancer")
+        .host, "NAME", help: "name only this host: a DNS name, a virtual IP or a load balancer")
 
     static let accounts: [CommandEntry] = [
         CommandEntry(
@@ -51,7 +51,7 @@ extension CommandTable {
             flags: [
                 superuser,
                 CommandFlag(
-                    "password-file", "FILE", help: "its first line is the password; - for standard input"),
+                    .passwordFile, "FILE", help: "its first line is the password; - for standard input"),
             ]),
         CommandEntry(
             id: .userDrop, summary: "Drop a user and revoke its privileges.",
@@ -66,14 +66,14 @@ extension CommandTable {
         CommandEntry(
             id: .databaseCreate, summary: "Create a database.",
             details: "It is created on the primary and replicated to the standbys.", operand: name,
-            flags: [CommandFlag("owner", "ROLE", help: "its owner; operator_role when left out")]),
+            flags: [CommandFlag(.owner, "ROLE", help: "its owner; operator_role when left out")]),
         CommandEntry(
             id: .databaseDrop, summary: "Drop a database and all its data.",
             details: "On a terminal it asks first. Refused while sessions are connected to it.",
             operand: name,
             flags: [
-                CommandFlag("force", help: "end the sessions that are connected to it"),
-                CommandFlag("yes", help: "do not ask for confirmation"),
+                CommandFlag(.force, help: "end the sessions that are connected to it"),
+                CommandFlag(.yes, help: "do not ask for confirmation"),
             ]),
         CommandEntry(
             id: .attach, summary: "Create a user and a database for an application.",

@@ -9,7 +9,7 @@ extension CommandTable {
                 prints the time of that shutdown. --force says what is lost, and asks.
                 """,
             flags: [
-                dryRun, CommandFlag("force", help: "promote though the source runs, or commits may be lost"),
+                dryRun, CommandFlag(.force, help: "promote though the source runs, or commits may be lost"),
                 unasked,
             ], place: .leader),
         CommandEntry(
@@ -30,11 +30,11 @@ extension CommandTable {
                 its origin: archive settings, replication slots and the state directory. Logical
                 subscriptions are disabled. The new cluster needs a secret and peers of its own.
                 """,
-            operand: CommandOperand("DIRECTORY"),
+            operand: CommandOperand(.directory),
             flags: [
-                CommandFlag("check", help: "change nothing, and list what would differ; Postgres may run"),
-                CommandFlag("dry-run", help: "the same as --check"),
-                CommandFlag("stop", help: "stop Postgres first, once all checks have passed"),
+                CommandFlag(.check, help: "change nothing, and list what would differ; Postgres may run"),
+                CommandFlag(.dryRun, help: "the same as --check"),
+                CommandFlag(.stop, help: "stop Postgres first, once all checks have passed"),
             ], place: .program,
             exits: [.done, .refused, .notPermitted]),
         CommandEntry(
@@ -47,8 +47,8 @@ extension CommandTable {
                 Run it on each member, as root or postgres: the cluster's live settings are read from
                 patroni.dynamic.json in the data directory. Without that file, bootstrap.dcs is used.
                 """,
-            operand: CommandOperand("FILE"),
-            flags: [CommandFlag("dynamic", "FILE", help: "the output of patronictl show-config")],
+            operand: CommandOperand(.file),
+            flags: [CommandFlag(.dynamic, "FILE", help: "the output of patronictl show-config")],
             isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
             id: .importRepmgr, summary: "Print a matriarch.conf for a repmgr.conf.",
@@ -59,7 +59,7 @@ extension CommandTable {
                 Run it on each member, as root or postgres: synchronous_standby_names and primary_conninfo
                 are read from Postgres' own files.
                 """,
-            operand: CommandOperand("FILE"), isReadOnly: true, place: .program, exits: [.done, .refused]),
+            operand: CommandOperand(.file), isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
             id: .release, summary: "Leave a plain Postgres that runs without Matriarch.",
             details: """
@@ -88,11 +88,11 @@ extension CommandTable {
                 end the upgrade; `matriarch upgrade cancel` does.
                 """,
             flags: [
-                CommandFlag("to", "MAJOR", help: "the new major version, such as 18"),
+                CommandFlag(.to, "MAJOR", help: "the new major version, such as 18"),
                 CommandFlag(
-                    "bin-directory", "DIR",
+                    .binDirectory, "DIR",
                     help: "its programs on every member; beside the present ones when left out"),
-                CommandFlag("dry-run", help: "check and rehearse, and change nothing"),
+                CommandFlag(.dryRun, help: "check and rehearse, and change nothing"),
                 unasked,
             ],
             place: .agent),
@@ -109,7 +109,7 @@ extension CommandTable {
                 The standby that kept the old data changes to the new version and follows the primary. All
                 members remove what is left of the old data. Clients notice nothing.
                 """,
-            flags: [dryRun, CommandFlag("yes", help: "do not ask at a terminal")], place: .leader),
+            flags: [dryRun, CommandFlag(.yes, help: "do not ask at a terminal")], place: .leader),
         CommandEntry(
             id: .upgradeRollback, summary: "Go back to the version before an unfinished upgrade.",
             details: """
@@ -117,7 +117,7 @@ extension CommandTable {
                 and the other members are cloned from it.
                 """,
             flags: [
-                CommandFlag("dry-run", help: "only say what would be lost"),
+                CommandFlag(.dryRun, help: "only say what would be lost"),
                 unasked,
             ],
             place: .leader),

@@ -1,7 +1,7 @@
 internal import Supervision
 
 extension CommandTable {
-    private static let changeFlags = [dryRun, CommandFlag("yes", help: "do not ask on a terminal"), noWait]
+    private static let changeFlags = [dryRun, CommandFlag(.yes, help: "do not ask on a terminal"), noWait]
 
     static let access = [
         CommandEntry(
@@ -15,8 +15,8 @@ extension CommandTable {
                 Includes are read now, and become part of the rules. Rules and maps together may take
                 \(AccessPolicy.mostBytes >> 10) kB, with their comments.
                 """,
-            operand: CommandOperand("FILE"),
-            flags: [CommandFlag("ident", "FILE", help: "a pg_ident.conf; the maps stay when left out")]
+            operand: CommandOperand(.file),
+            flags: [CommandFlag(.ident, "FILE", help: "a pg_ident.conf; the maps stay when left out")]
                 + changeFlags,
             place: .agent),
         CommandEntry(
@@ -26,8 +26,8 @@ extension CommandTable {
                 see secrets and comments.
                 """,
             flags: [
-                CommandFlag("effective", help: "print the file that this node's Postgres reads"),
-                CommandFlag("maps", help: "print pg_ident.conf instead"),
+                CommandFlag(.effective, help: "print the file that this node's Postgres reads"),
+                CommandFlag(.maps, help: "print pg_ident.conf instead"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
@@ -37,11 +37,11 @@ extension CommandTable {
                 password. Line numbers are those of `matriarch access show`.
                 """,
             flags: [
-                CommandFlag("user", "ROLE", help: "the role that logs in"),
-                CommandFlag("database", "NAME", help: "its database; replication for physical replication"),
+                CommandFlag(.user, "ROLE", help: "the role that logs in"),
+                CommandFlag(.database, "NAME", help: "its database; replication for physical replication"),
                 CommandFlag(
-                    "address", "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
-                CommandFlag("tls", help: "the client uses TLS"),
+                    .address, "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
+                CommandFlag(.tls, help: "the client uses TLS"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
@@ -81,18 +81,18 @@ extension CommandTable {
                 ROLE is operator or replication. Writes, sessions and replication go on. The password is
                 random unless a file gives it, and is never printed: each member keeps it in state_directory.
                 """,
-            operand: CommandOperand("ROLE"),
+            operand: CommandOperand(.role),
             flags: [
                 CommandFlag(
-                    "password-file", "FILE",
+                    .passwordFile, "FILE",
                     help: "its one line is the password, at most \(PasswordText.mostBytes) bytes; - for stdin"
                 )
             ] + rotationFlags, place: .leader),
     ]
 
     /// The secrets that the command line sends along. They are no flags, since every user sees arguments.
-    static let drawnArguments: [CommandID: [String]] = [
-        .secretRotate: ["key", "secret"], .passwordRotate: ["password"], .checks: ["round"],
+    static let drawnArguments: [CommandID: [Flag]] = [
+        .secretRotate: [.key, .secret], .passwordRotate: [.password], .checks: [.round],
     ]
 }
 

@@ -2,8 +2,9 @@ internal import Config
 
 /// An option of a command.
 public struct CommandFlag: Hashable, Sendable {
+    public let id: Flag
     /// Without the dashes: `to`.
-    public let name: String
+    public var name: String { id.rawValue }
     /// What stands for its value in the help (`NODE`); nil for a switch.
     public let value: String?
     public let help: String
@@ -11,10 +12,8 @@ public struct CommandFlag: Hashable, Sendable {
     /// It may be given several times, and its values travel as lines.
     let isRepeated: Bool
 
-    init(_ name: String, _ value: String? = nil, help: String, repeated: Bool = false) {
-        (self.name, isRepeated) = (name, repeated)
-        self.value = value
-        self.help = help
+    init(_ id: Flag, _ value: String? = nil, help: String, repeated: Bool = false) {
+        (self.id, self.value, self.help, isRepeated) = (id, value, help, repeated)
     }
 
     /// `--to NODE`.
@@ -27,15 +26,13 @@ public struct CommandOperand: Hashable, Sendable {
     public let value: String
     public let isRequired: Bool
     /// Under which name it travels with the flags; no command has a flag of that name, too.
-    public let key: String
+    public let key: Flag
     /// One or more, which travel as lines.
     public let isRepeated: Bool
 
-    init(_ value: String, required: Bool = true, key: String? = nil, isRepeated: Bool = false) {
-        self.value = value
-        isRequired = required
-        self.key = key ?? value.lowercased()
-        self.isRepeated = isRepeated
+    init(_ key: Flag, _ value: String? = nil, required: Bool = true, isRepeated: Bool = false) {
+        self.value = value ?? key.rawValue.uppercased()
+        (self.key, isRequired, self.isRepeated) = (key, required, isRepeated)
     }
 
     var usage: String { (isRequired ? value : "[\(value)]") + (isRepeated ? "…" : "") }
@@ -71,8 +68,8 @@ public struct CommandEntry: Hashable, Sendable {
     public var name: String { id.rawValue }
 
     /// Whether a request may carry an argument of that name.
-    public func takes(_ argument: String) -> Bool {
-        flag(argument) != nil || operand?.key == argument
+    public func takes(_ argument: Flag) -> Bool {
+        flag(argument.rawValue) != nil || operand?.key == argument
             || CommandTable.drawnArguments[id]?.contains(argument) == true
     }
 
@@ -86,9 +83,9 @@ public enum CommandTable {
     /// Taken by every command.
     public static let commonFlags = [
         CommandFlag(
-            "config", "FILE", help: "settings file; \(ConfigurationSources.standardPath) when left out"),
-        CommandFlag("json", help: "print JSON, also for a refusal or a failure"),
-        CommandFlag("help", help: "print this help"),
+            .config, "FILE", help: "settings file; \(ConfigurationSources.standardPath) when left out"),
+        CommandFlag(.json, help: "print JSON, also for a refusal or a failure"),
+        CommandFlag(.help, help: "print this help"),
     ]
 
     public static let all = Array(
@@ -101,16 +98,16 @@ public enum CommandTable {
 
     static let queryExits: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
     static let retryExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain]
-    static let noWait = CommandFlag("no-wait", help: "return once it has begun")
-    static let dryRun = CommandFlag("dry-run", help: "only say what would be done")
-    static let unasked = CommandFlag("yes", help: "do not ask")
-    static let neverAsked = CommandFlag("yes", help: "accepted for scripts; nothing is asked")
-    private static let yes = CommandFlag("yes", help: "agree to the loss without being asked, for scripts")
-    private static let consent = CommandFlag("yes", help: "do not ask before automatic failover ends")
+    static let noWait = CommandFlag(.noWait, help: "return once it has begun")
+    static let dryRun = CommandFlag(.dryRun, help: "only say what would be done")
+    static let unasked = CommandFlag(.yes, help: "do not ask")
+    static let neverAsked = CommandFlag(.yes, help: "accepted for scripts; nothing is asked")
+    private static let yes = CommandFlag(.yes, help: "agree to the loss without being asked, for scripts")
+    private static let consent = CommandFlag(.yes, help: "do not ask before automatic failover ends")
     private static let at = CommandFlag(
-        "at", "TIME", help: "not now but then: '2026-12-18 02:00', '02:00' or 'in 2h'")
+        .at, "TIME", help: "not now but then: '2026-12-18 02:00', '02:00' or 'in 2h'")
     private static let target = CommandFlag(
-        "to", "NODE", help: "the member to promote; the best one when left out")
+        .to, "NODE", help: "the member to promote; the best one when left out")
 
     private static let cluster = [
         CommandEntry(
@@ -123,11 +120,11 @@ public enum CommandTable {
                 work and is ready. Each member tries its readiness anew for that: see `matriarch checks`. Lag,
                 a pause, the number of voters and the vm check do not count: see `matriarch doctor`.
                 """,
-            operand: CommandOperand("NODE", required: false),
+            operand: CommandOperand(.node, required: false),
             flags: [
-                CommandFlag("watch", help: "show it again each second, until interrupted"),
-                CommandFlag("wide", help: "add each member's address, LSN and synchronous state"),
-                CommandFlag("check", help: "exit with 1 unless the cluster is writable and whole"),
+                CommandFlag(.watch, help: "show it again each second, until interrupted"),
+                CommandFlag(.wide, help: "add each member's address, LSN and synchronous state"),
+                CommandFlag(.check, help: "exit with 1 unless the cluster is writable and whole"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
@@ -137,8 +134,8 @@ public enum CommandTable {
                 role, and what the member has tried to prove that it is ready. With NODE only that member.
                 Exits with 1 if a check fails.
                 """,
-            operand: CommandOperand("NODE", required: false),
-            flags: [CommandFlag("now", help: "have the members try their readiness again first")],
+            operand: CommandOperand(.node, required: false),
+            flags: [CommandFlag(.now, help: "have the members try their readiness again first")],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .explain, summary: "Say why the primary is the primary, and which standby could be promoted.",
@@ -147,7 +144,7 @@ public enum CommandTable {
                 not be promoted now, and what the loss of a machine would do. With NODE only that member, in
                 full.
                 """,
-            operand: CommandOperand("NODE", required: false), isReadOnly: true, place: .agent,
+            operand: CommandOperand(.node, required: false), isReadOnly: true, place: .agent,
             exits: queryExits),
         CommandEntry(
             id: .failover, aliases: ["switchover"], summary: "Make another member the primary.",
@@ -162,12 +159,12 @@ public enum CommandTable {
                 """,
             flags: [
                 target,
-                CommandFlag("region", "REGION", help: "as `matriarch region move REGION`"),
+                CommandFlag(.region, "REGION", help: "as `matriarch region move REGION`"),
                 at,
                 CommandFlag(
-                    "abort", help: "cancel a switchover that has not stopped the primary yet, or is scheduled"
+                    .abort, help: "cancel a switchover that has not stopped the primary yet, or is scheduled"
                 ),
-                dryRun, CommandFlag("force", help: "promote a standby though commits may be lost"), yes,
+                dryRun, CommandFlag(.force, help: "promote a standby though commits may be lost"), yes,
                 noWait,
             ],
             place: .leader),
@@ -181,9 +178,9 @@ public enum CommandTable {
                 """,
             flags: [
                 CommandFlag(
-                    "region", "REGION", help: "the new primary region; the present one when left out"),
+                    .region, "REGION", help: "the new primary region; the present one when left out"),
                 CommandFlag(
-                    "without", "NODES", help: "only if exactly these, such as pg1,pg2, are unreachable"),
+                    .without, "NODES", help: "only if exactly these, such as pg1,pg2, are unreachable"),
                 dryRun, yes, noWait,
             ],
             place: .agent),
@@ -195,7 +192,7 @@ public enum CommandTable {
                 way, the cluster finishes or aborts the move by itself; the same command, given again, goes on
                 watching. Until the primary stops, `matriarch failover --abort` cancels the move.
                 """,
-            operand: CommandOperand("REGION"), flags: [target, dryRun, noWait], place: .leader),
+            operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
     ]
 
     private static let membership = [
@@ -211,14 +208,14 @@ public enum CommandTable {
                 stays. Refused for the primary, and where no majority of the voters would be left. On a
                 terminal it asks before it ends automatic failover.
                 """,
-            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], place: .leader),
+            operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
         CommandEntry(
             id: .memberPromoteVoter, summary: "Make a member a voter.",
             details: """
                 The number of voters stays odd, since one more tolerates no more failures. A new member of the
                 primary region becomes a voter by itself; this is for one that was demoted.
                 """,
-            operand: CommandOperand("NODE"), flags: [noWait], place: .leader),
+            operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(
             id: .memberDemoteVoter, summary: "Make a member a non-voter.",
             details: """
@@ -226,7 +223,7 @@ public enum CommandTable {
                 one; otherwise one more voter loses its vote, so that the number stays odd. On a terminal it
                 asks before it ends automatic failover.
                 """,
-            operand: CommandOperand("NODE"), flags: [dryRun, consent, noWait], place: .leader),
+            operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
     ]
 
     private static let care = [
@@ -236,7 +233,7 @@ public enum CommandTable {
                 For data that is no longer trusted. The old data directory is kept until the new one is valid,
                 where there is room for both. Refused for the primary.
                 """,
-            operand: CommandOperand("NODE"), flags: [noWait], place: .leader),
+            operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(
             id: .restart, summary: "Restart Postgres, on one member or on all.",
             details: """
@@ -244,10 +241,10 @@ public enum CommandTable {
                 meanwhile. --rolling restarts the standbys one by one and waits for each, then switches over
                 and restarts the former primary. Settings that wait for a restart take effect.
                 """,
-            operand: CommandOperand("NODE", required: false),
+            operand: CommandOperand(.node, required: false),
             flags: [
-                CommandFlag("rolling", help: "all members, one after the other, the primary last"), at,
-                CommandFlag("abort", help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
+                CommandFlag(.rolling, help: "all members, one after the other, the primary last"), at,
+                CommandFlag(.abort, help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
             ],
             place: .agent),
         CommandEntry(
@@ -257,7 +254,7 @@ public enum CommandTable {
                 The lease still applies: a primary that loses its majority stops, and starts again when the
                 majority is back.
                 """,
-            flags: [CommandFlag("for", "DURATION", help: "end by itself after this, such as 30min or 1h")],
+            flags: [CommandFlag(.for, "DURATION", help: "end by itself after this, such as 30min or 1h")],
             place: .leader),
         CommandEntry(
             id: .resume, summary: "End a pause.",
@@ -273,10 +270,10 @@ public enum CommandTable {
                 to the primary; with --readonly to the nearest standby that keeps up.
                 """,
             flags: [
-                CommandFlag("user", "ROLE", help: "whom to connect as; operator_role when left out"),
-                CommandFlag("database", "NAME", help: "postgres when left out"),
-                CommandFlag("readonly", help: "for sessions that only read"),
-                CommandFlag("region", "REGION", help: "where the application runs"),
+                CommandFlag(.user, "ROLE", help: "whom to connect as; operator_role when left out"),
+                CommandFlag(.database, "NAME", help: "postgres when left out"),
+                CommandFlag(.readonly, help: "for sessions that only read"),
+                CommandFlag(.region, "REGION", help: "where the application runs"),
                 urlFormat, urlHost,
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
@@ -295,10 +292,10 @@ public enum CommandTable {
                 their newest events over restarts. A removed member keeps its own: ask for them there.
                 """,
             flags: [
-                CommandFlag("all", help: "every event, also the steps of a failover that went well"),
-                CommandFlag("follow", help: "go on with new events, until interrupted"),
-                CommandFlag("since", "TIME", help: "only from then on: 2h, or 2026-11-21T02:00 (UTC)"),
-                CommandFlag("node", "NODE", help: "only what this member recorded"),
+                CommandFlag(.all, help: "every event, also the steps of a failover that went well"),
+                CommandFlag(.follow, help: "go on with new events, until interrupted"),
+                CommandFlag(.since, "TIME", help: "only from then on: 2h, or 2026-11-21T02:00 (UTC)"),
+                CommandFlag(.node, "NODE", help: "only what this member recorded"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
@@ -318,7 +315,7 @@ public enum CommandTable {
                 that you trust: anyone who has it can join the cluster.
                 """,
             flags: [
-                CommandFlag("output", "FILE", help: "where to; the setting cluster_secret_file when left out")
+                CommandFlag(.output, "FILE", help: "where to; the setting cluster_secret_file when left out")
             ],
             place: .program, exits: [.done, .refused, .notPermitted]),
     ]
@@ -329,12 +326,12 @@ public enum CommandTable {
         CommandEntry(
             id: .memberPreview, summary: "Say what a change of the members would do.",
             details: "",
-            operand: CommandOperand("NODE"),
-            flags: [CommandFlag("command", "NAME", help: "member remove, or member demote-voter")],
+            operand: CommandOperand(.node),
+            flags: [CommandFlag(.command, "NAME", help: "member remove, or member demote-voter")],
             isReadOnly: true, place: .agent),
         CommandEntry(
             id: .accountRequest, summary: "Have the primary's agent work on roles or databases.",
-            details: "", flags: [CommandFlag("matter", "JSON", help: "what to do")],
+            details: "", flags: [CommandFlag(.matter, "JSON", help: "what to do")],
             place: .agent),
     ]
 

@@ -25,7 +25,7 @@ struct ForeignCommand: Sendable {
     struct Flag: Sendable {
         enum Effect: Sendable {
             /// One of our flags, with the value if there is one.
-            case becomes(String)
+            case becomes(Control.Flag)
             /// It asks for what happens anyway.
             case ignored
             case refused(String)

@@ -49,7 +49,7 @@ enum ForeignCommandTable {
         "name the member, or use --rolling for all; `matriarch status` shows roles and pending restarts")
 
     private static let handOver = [
-        ForeignCommand.Flag("--candidate =", .becomes("to")),
+        ForeignCommand.Flag("--candidate =", .becomes(.to)),
         ForeignCommand.Flag("--leader --primary --master =", .primary),
         ForeignCommand.Flag("--force", .force), scheduled,
     ]
@@ -58,7 +58,7 @@ enum ForeignCommandTable {
         ForeignCommand(
             "list", runs: "status", .cluster,
             flags: [
-                format, watch, ForeignCommand.Flag("-e --extended", .becomes("wide")),
+                format, watch, ForeignCommand.Flag("-e --extended", .becomes(.wide)),
                 ForeignCommand.Flag("-t --timestamp", .ignored),
             ]),
         ForeignCommand("topology", runs: "status --wide", .cluster, flags: [watch]),
@@ -141,12 +141,12 @@ enum ForeignCommandTable {
     private static let repmgr = [
         ForeignCommand(
             "cluster show", "service status", "daemon status", runs: "status",
-            flags: [ForeignCommand.Flag("--detail", .becomes("wide"))]),
+            flags: [ForeignCommand.Flag("--detail", .becomes(.wide))]),
         ForeignCommand("node status", runs: "status --wide"),
         ForeignCommand(
             "cluster event", "cluster events", runs: "events",
             flags: [
-                ForeignCommand.Flag("--node-name =", .becomes("node")),
+                ForeignCommand.Flag("--node-name =", .becomes(.node)),
                 ForeignCommand.Flag("--limit =", .refused("use: matriarch events --since 2h")),
                 ForeignCommand.Flag(
                     "--event =", .refused("use: matriarch events --all --json, and select by kind")),

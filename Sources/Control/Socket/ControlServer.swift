@@ -19,7 +19,7 @@ public protocol ControlServerDelegate: AnyObject {
     /// A permitted command of the table, with flags that it knows. MUST be answered by `finish` at some
     /// time, unless the client leaves first.
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials)
+        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials)
     /// The client of an unfinished request is gone; nothing sent to it counts any more.
     func controlClientLeft(_ id: ControlRequestID)
 }
@@ -220,8 +220,12 @@ public final class ControlServer {
         guard let entry = CommandTable.request(request.command), entry.place != .program else {
             return finish(id, .usage, reason: "\(request.command): the agent has no such command")
         }
-        if let flag = request.arguments.keys.sorted().first(where: { !entry.takes($0) }) {
-            return finish(id, .usage, reason: "--\(flag): '\(entry.name)' has no such flag")
+        var arguments: Arguments = [:]
+        for (name, value) in request.arguments.sorted(by: <) {
+            guard let flag = Flag(rawValue: name), entry.takes(flag) else {
+                return finish(id, .usage, reason: "--\(name): '\(entry.name)' has no such flag")
+            }
+            arguments[flag] = value
         }
         guard entry.isReadOnly || client.credentials.mayDoAll else {
             let uid = client.credentials.uid
@@ -231,7 +235,7 @@ public final class ControlServer {
         }
         client.isAsked = true
         setTimer(client, nil) {}
-        delegate.control(id, asks: entry, arguments: request.arguments, by: client.credentials)
+        delegate.control(id, asks: entry, arguments: arguments, by: client.credentials)
     }
 
     /// The client went away.

@@ -152,6 +152,18 @@ public struct SessionTally: Equatable, Sendable {
     }
 }
 
+/// Between agents a tally is its text.
+extension SessionTally: Codable {
+    public init(from decoder: any Decoder) throws {
+        guard let tally = SessionTally(try String(from: decoder)) else {
+            throw DecodingError.dataCorrupted(.init(codingPath: [], debugDescription: "not a tally"))
+        }
+        self = tally
+    }
+
+    public func encode(to encoder: any Encoder) throws { try text.encode(to: encoder) }
+}
+
 extension SessionTally {
     init(of sessions: some Sequence<Session>, forSurvey: Bool) {
         for session in sessions {

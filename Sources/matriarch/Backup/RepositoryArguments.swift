@@ -36,29 +36,31 @@ struct RepositoryArguments {
     /// What the flags name, and nothing else.
     func change() throws(Problem) -> RepositoryChange {
         var change = RepositoryChange()
-        change.location = try location("repository")
+        change.location = try location(.repository)
         change.options = try endpoint()
-        if let region = invocation["s3-region"] {
+        if let region = invocation[.s3Region] {
             guard region.wholeMatch(of: #/[A-Za-z0-9_.-]{1,64}/#) != nil else {
-                throw wrong("s3-region", "a name such as eu-west-1")
+                throw wrong(.s3Region, "a name such as eu-west-1")
             }
             change.options.append(Option(Name.region, region))
         }
-        if let style = invocation["s3-uri-style"] {
-            guard ["host", "path"].contains(style) else { throw wrong("s3-uri-style", "host or path") }
+        if let style = invocation[.s3UriStyle] {
+            guard ["host", "path"].contains(style) else { throw wrong(.s3UriStyle, "host or path") }
             change.options.append(Option(Name.uriStyle, style))
         }
         change.certificateAuthority = try authority()
         (change.extraOptions, change.extraSecrets) = (try options(), try secretOptions())
         let extras = (change.extraOptions ?? []) + (change.extraSecrets ?? [])
-        let isS3 = ["repository", "second-repository"].contains { invocation[$0]?.hasPrefix("s3://") == true }
+        let isS3 = [Flag.repository, .secondRepository].contains {
+            invocation[$0]?.hasPrefix("s3://") == true
+        }
         change.secrets = try keys(readsEnvironment: isS3 && !extras.contains { $0.name.hasPrefix(Name.key) })
-        if let lines = try lines(of: "passphrase-file") {
+        if let lines = try lines(of: .passphraseFile) {
             guard lines.count == 1 else {
-                throw bad("passphrase-file", "the passphrase must be its only line")
+                throw bad(.passphraseFile, "the passphrase must be its only line")
             }
             if let why = Self.refusal(toSecret: lines[0]) {
-                throw bad("passphrase-file", "the passphrase \(why)")
+                throw bad(.passphraseFile, "the passphrase \(why)")
             }
             change.options.append(Option(Name.cipher, "aes-256-cbc"))
             change.secrets.append(Option(Name.passphrase, lines[0]))
@@ -67,17 +69,17 @@ struct RepositoryArguments {
     }
 
     /// The value is not repeated, since a URL may have a password in it.
-    private func wrong(_ flag: String, _ right: String) -> Problem {
+    private func wrong(_ flag: Flag, _ right: String) -> Problem {
         Problem(description: "--\(flag): must be \(right)")
     }
 
-    private func bad(_ flag: String, _ why: String) -> Problem {
+    private func bad(_ flag: Flag, _ why: String) -> Problem {
         Problem(description: "--\(flag) \(invocation[flag] ?? ""): \(why)", code: .refused)
     }
 
     // MARK: values
 
-    func location(_ flag: String) throws(Problem) -> String? {
+    func location(_ flag: Flag) throws(Problem) -> String? {
         guard let given = invocation[flag] else { return nil }
         guard given.utf8.count <= Self.mostLocationBytes, !given.utf8.contains(where: { $0 < 0x20 }) else {
             throw wrong(flag, "one line of at most \(Self.mostLocationBytes) bytes")
@@ -95,18 +97,18 @@ struct RepositoryArguments {
 
     private func options() throws(Problem) -> [Option]? {
         do throws(BackupError) {
-            return try invocation["option"]?.split(separator: "\n").map { text throws(BackupError) in
+            return try invocation[.option]?.split(separator: "\n").map { text throws(BackupError) in
                 try ExtraOption.read(String(text), isFromFile: false)
             }
         } catch { throw Problem(description: "--option: \(error)") }
     }
 
     private func endpoint() throws(Problem) -> [Option] {
-        guard let given = invocation["s3-endpoint"] else { return [] }
-        if given.hasPrefix("http://") { throw wrong("s3-endpoint", "https: pgBackRest speaks to S3 by TLS") }
+        guard let given = invocation[.s3Endpoint] else { return [] }
+        if given.hasPrefix("http://") { throw wrong(.s3Endpoint, "https: pgBackRest speaks to S3 by TLS") }
         let form = #/(?:https://)?([A-Za-z0-9_][A-Za-z0-9_.-]{0,252})(?::([0-9]{1,5}))?/?/#
         guard let match = given.wholeMatch(of: form), let port = UInt16(match.2 ?? "443"), port > 0 else {
-            throw wrong("s3-endpoint", "HOST[:PORT] or https://HOST[:PORT], without the bucket")
+            throw wrong(.s3Endpoint, "HOST[:PORT] or https://HOST[:PORT], without the bucket")
         }
         return [Option(Name.endpoint, String(match.1)), Option(Name.port, String(port))]
     }
@@ -114,7 +116,7 @@ struct RepositoryArguments {
     // MARK: files
 
     /// The lines that are not empty, of a file as editors save it.
-    private func lines(of flag: String) throws(Problem) -> [String]? {
+    private func lines(of flag: Flag) throws(Problem) -> [String]? {
         guard let path = invocation[flag] else { return nil }
         let bytes: [UInt8]
         do { bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes) } catch {
@@ -128,14 +130,14 @@ struct RepositoryArguments {
 
     /// Comments and the headings of a pgbackrest.conf are passed over.
     private func secretOptions() throws(Problem) -> [Option]? {
-        guard let lines = try lines(of: "option-file") else { return nil }
+        guard let lines = try lines(of: .optionFile) else { return nil }
         var options: [Option] = []
         for line in lines where line.prefixMatch(of: #/\s*(#|;|\[|$)/#) == nil {
             do { options.append(try ExtraOption.read(line, isFromFile: true)) } catch {
-                throw bad("option-file", "option \(options.count + 1): \(error)")
+                throw bad(.optionFile, "option \(options.count + 1): \(error)")
             }
         }
-        guard !options.isEmpty else { throw bad("option-file", "it has no line KEY=VALUE") }
+        guard !options.isEmpty else { throw bad(.optionFile, "it has no line KEY=VALUE") }
         return options
     }
 
@@ -144,24 +146,24 @@ struct RepositoryArguments {
     }
 
     private func authority() throws(Problem) -> String? {
-        guard let text = try lines(of: "s3-ca-file")?.joined(separator: "\n") else { return nil }
+        guard let text = try lines(of: .s3CaFile)?.joined(separator: "\n") else { return nil }
         // A private key in the same file stays here.
         let form = #/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/#
         let certificates = text.matches(of: form).map { $0.0 + "\n" }.joined()
-        guard !certificates.isEmpty else { throw bad("s3-ca-file", "it has no certificate in PEM form") }
+        guard !certificates.isEmpty else { throw bad(.s3CaFile, "it has no certificate in PEM form") }
         guard certificates.utf8.count <= Self.mostAuthorityBytes else {
-            throw bad("s3-ca-file", "its certificates may take \(Self.mostAuthorityBytes >> 10) kB")
+            throw bad(.s3CaFile, "its certificates may take \(Self.mostAuthorityBytes >> 10) kB")
         }
         return certificates
     }
 
     private func keys(readsEnvironment: Bool) throws(Problem) -> [Option] {
-        let lines = try lines(of: "s3-key-file")
+        let lines = try lines(of: .s3KeyFile)
         guard let values = lines.map(credentials) ?? (readsEnvironment ? environment : nil) else { return [] }
         let (key, secret) = (values["AWS_ACCESS_KEY_ID"] ?? "", values["AWS_SECRET_ACCESS_KEY"] ?? "")
         if lines == nil, key.isEmpty, secret.isEmpty { return [] }
         let problem = { (why: String) in
-            lines == nil ? Problem(description: "the environment's S3 keys: \(why)") : bad("s3-key-file", why)
+            lines == nil ? Problem(description: "the environment's S3 keys: \(why)") : bad(.s3KeyFile, why)
         }
         guard !key.isEmpty, !secret.isEmpty else {
             let other = lines == nil ? "" : ", or the key id and the secret on two lines"

@@ -16,14 +16,14 @@ struct RepositoryCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        let calls: [[String: String]]
+        let calls: [Arguments]
         do {
             calls = try self.calls()
         } catch {
             warn("\(error)")
             return (error as? Problem)?.code ?? .refused
         }
-        if invocation.has("off"), !invocation.has("yes"), !invocation.has("dry-run"),
+        if invocation.has(.off), !invocation.has(.yes), !invocation.has(.dryRun),
             StandardInput.isTerminal
         {
             let question =
@@ -49,12 +49,12 @@ struct RepositoryCommand: Subcommand {
     // MARK: reading
 
     /// The arguments for the agent, which changes one repository at a time.
-    private func calls() throws -> [[String: String]] {
-        let common = invocation.arguments.filter { ["off", "dry-run", "yes"].contains($0.key) }
-        var (request, second) = (try request(), invocation["second-repository"])
+    private func calls() throws -> [Arguments] {
+        let common = invocation.arguments.filter { [Flag.off, .dryRun, .yes].contains($0.key) }
+        var (request, second) = (try request(), invocation[.secondRepository])
         if second != nil, second != "off" {
             var change = request.repository
-            change.location = try RepositoryArguments(invocation: invocation).location("second-repository")
+            change.location = try RepositoryArguments(invocation: invocation).location(.secondRepository)
             if request.repository.location == nil {
                 request.repository = RepositoryChange()
             } else if request.repository.location?.hasPrefix("s3://") == true {
@@ -65,10 +65,11 @@ struct RepositoryCommand: Subcommand {
             second = try JSON.text(of: change)
         }
         let payloads = [
-            ("repository", request.isEmpty ? nil : try JSON.text(of: request)), ("second-repository", second),
+            (Flag.repository, request.isEmpty ? nil : try JSON.text(of: request)),
+            (.secondRepository, second),
         ]
         let calls = payloads.compactMap { flag, payload in payload.map { common.merging([flag: $0]) { $1 } } }
-        if !calls.isEmpty, invocation.has("off") {
+        if !calls.isEmpty, invocation.has(.off) {
             throw Problem(description: "--off: takes no settings beside it")
         }
         return calls.isEmpty ? [common] : calls
@@ -76,18 +77,18 @@ struct RepositoryCommand: Subcommand {
 
     private func request() throws(Problem) -> RepositoryRequest {
         var request = RepositoryRequest()
-        request.fullSeconds = try seconds("full-every", example: "7d")
-        request.differentialSeconds = try seconds("diff-every", example: "1d")
-        request.verifySeconds = try seconds("verify-every", example: "7d")
-        request.archiveTimeoutSeconds = try seconds("archive-timeout", example: "60s", most: .seconds(86400))
-        if let text = invocation["at"] {
+        request.fullSeconds = try seconds(.fullEvery, example: "7d")
+        request.differentialSeconds = try seconds(.diffEvery, example: "1d")
+        request.verifySeconds = try seconds(.verifyEvery, example: "7d")
+        request.archiveTimeoutSeconds = try seconds(.archiveTimeout, example: "60s", most: .seconds(86400))
+        if let text = invocation[.at] {
             let time = text.wholeMatch(of: #/([01]?[0-9]|2[0-3]):([0-5][0-9])/#)
             guard time != nil || text == "any" else {
                 throw Problem(description: "--at \(text): must be a time in UTC such as 02:30, or any")
             }
             request.minuteOfDay = time.map { (Int($0.1) ?? 0) * 60 + (Int($0.2) ?? 0) } ?? -1
         }
-        if let text = invocation["keep"] {
+        if let text = invocation[.keep] {
             guard let days = Int(text.hasSuffix("d") ? text.dropLast() : text[...]),
                 (1...Self.mostDays).contains(days)
             else { throw Problem(description: "--keep \(text): must be days, from 1 to \(Self.mostDays)") }
@@ -98,7 +99,7 @@ struct RepositoryCommand: Subcommand {
     }
 
     /// 0 for `off`.
-    private func seconds(_ flag: String, example: String, most: Duration = Quantity.longest) throws(Problem)
+    private func seconds(_ flag: Flag, example: String, most: Duration = Quantity.longest) throws(Problem)
         -> Int64?
     {
         guard let text = invocation[flag] else { return nil }
@@ -114,16 +115,16 @@ struct RepositoryCommand: Subcommand {
 
     /// Each line begins with the name of its flag.
     private static func lines(_ answer: RepositoryAnswer) -> [String] {
-        let first = answer.settings.map { rows(of: $0, flag: "repository") + rows(of: $0.schedule) } ?? []
-        let second = answer.second.map { rows(of: $0, flag: "second-repository") } ?? []
+        let first = answer.settings.map { rows(of: $0, flag: .repository) + rows(of: $0.schedule) } ?? []
+        let second = answer.second.map { rows(of: $0, flag: .secondRepository) } ?? []
         return (first + second).compactMap { name, value in
             value.map { "  " + TextTable.padded(name, to: second.isEmpty ? 17 : 19) + $0 }
         }
     }
 
-    private static func rows(of settings: RepositoryAnswer.Settings, flag: String) -> [(String, String?)] {
+    private static func rows(of settings: RepositoryAnswer.Settings, flag: Flag) -> [(String, String?)] {
         [
-            (flag, "\(settings.repository) (stanza \(settings.stanza))"),
+            (flag.rawValue, "\(settings.repository) (stanza \(settings.stanza))"),
             ("passphrase", settings.encrypted ? "set" : "none: the repository is not encrypted"),
             ("s3-endpoint", settings.endpoint), ("s3-region", settings.region),
             ("s3-uri-style", settings.uriStyle), ("s3-ca-file", settings.hasOwnAuthority ? "set" : nil),

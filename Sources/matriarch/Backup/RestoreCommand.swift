@@ -119,7 +119,7 @@ struct RestoreCommand: Subcommand {
     private func askAgent() throws -> RestoreSource {
         conversation.tell("asking the primary to archive its newest WAL")
         let reply = conversation.ask(
-            nil, invocation.arguments.filter { $0.key == "from" }, as: RestoreSource.self,
+            nil, invocation.arguments.filter { $0.key == .from }, as: RestoreSource.self,
             silence: .seconds(90))
         guard let source = reply.value else {
             let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
@@ -173,7 +173,7 @@ struct RestoreCommand: Subcommand {
         do {
             chosen = try source.plan(
                 to: request.target, major: request.major,
-                programsIn: invocation["bin-directory"], by: tool,
+                programsIn: invocation[.binDirectory], by: tool,
                 isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
             throw request.repository.map(error.explained) ?? error
@@ -192,7 +192,7 @@ struct RestoreCommand: Subcommand {
         var receipt = Receipt(
             backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
             directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
-            isDryRun: invocation.has("dry-run"))
+            isDryRun: invocation.has(.dryRun))
         conversation.tell(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
                 + "(\(BackupText.size(plan.bytes))) "

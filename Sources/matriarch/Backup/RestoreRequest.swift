@@ -26,16 +26,16 @@ struct RestoreRequest {
     }
 
     init(_ invocation: Invocation) throws(Problem) {
-        guard ["to-time", "to-lsn", "latest"].count(where: invocation.has) == 1 else {
+        guard [Flag.toTime, .toLsn, .latest].count(where: invocation.has) == 1 else {
             throw Problem(description: "restore: give one of --to-time, --to-lsn and --latest")
         }
-        if let text = invocation["to-time"] {
+        if let text = invocation[.toTime] {
             let read: (time: RestoreTime, assumedZone: String?)
             do { read = try RestoreTime.read(text) } catch {
                 throw Problem(description: "--to-time \(error)")
             }
             (target, assumedZone) = (.time(read.time), read.assumedZone)
-        } else if let text = invocation["to-lsn"] {
+        } else if let text = invocation[.toLsn] {
             guard let lsn = LSN(text) else {
                 throw Problem(description: "--to-lsn '\(text)': must be a WAL position such as 0/5000148")
             }
@@ -43,37 +43,37 @@ struct RestoreRequest {
         } else {
             target = .latest
         }
-        major = invocation["major"].flatMap { Int($0) }
-        if let text = invocation["major"], !(10...99).contains(major ?? 0) {
+        major = invocation[.major].flatMap { Int($0) }
+        if let text = invocation[.major], !(10...99).contains(major ?? 0) {
             throw Problem(description: "--major '\(text)': must be a major version of PostgreSQL, such as 15")
         }
-        if invocation["bin-directory"]?.hasPrefix("/") == false {
+        if invocation[.binDirectory]?.hasPrefix("/") == false {
             throw Problem(description: "--bin-directory must be an absolute path")
         }
         copy = try Self.copy(invocation)
-        if !invocation.has("repository"),
-            let flag = CommandTable.repositoryFlags.first(where: { invocation.has($0.name) })
+        if !invocation.has(.repository),
+            let flag = CommandTable.repositoryFlags.first(where: { invocation.has($0.id) })
         {
             throw Problem(description: "--\(flag.name): needs --repository")
         }
-        if invocation.has("from"), invocation.has("repository") {
+        if invocation.has(.from), invocation.has(.repository) {
             throw Problem(description: "--from and --repository exclude each other")
         }
         repository =
-            invocation.has("repository") ? try RepositoryArguments(invocation: invocation).repository() : nil
+            invocation.has(.repository) ? try RepositoryArguments(invocation: invocation).repository() : nil
     }
 
     private static func copy(_ invocation: Invocation) throws(Problem) -> (directory: String, port: UInt16)? {
-        if invocation.has("new-cluster") {
-            if let flag = ["directory", "port"].first(where: invocation.has) {
+        if invocation.has(.newCluster) {
+            if let flag = [Flag.directory, .port].first(where: invocation.has) {
                 throw Problem(description: "--\(flag): a new cluster takes that from its settings file")
             }
-            guard invocation.has("repository") else {
+            guard invocation.has(.repository) else {
                 throw Problem(description: "--new-cluster: needs --repository, since no agent can name it")
             }
             return nil
         }
-        guard let directory = invocation["directory"], let text = invocation["port"] else {
+        guard let directory = invocation[.directory], let text = invocation[.port] else {
             throw Problem(description: "restore: give --directory and --port, or --new-cluster")
         }
         guard let port = UInt16(text), port >= 1024 else {

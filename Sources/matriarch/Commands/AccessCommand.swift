@@ -15,8 +15,8 @@ struct AccessCommand: Subcommand {
         do {
             let path = { (word: String) in word == "-" ? "/dev/stdin" : word }
             let proposal = try AccessProposal(
-                rulesPath: path(invocation["file"] ?? ""), identPath: invocation["ident"].map(path))
-            request.arguments["file"] = try JSON.text(of: proposal)
+                rulesPath: path(invocation[.file] ?? ""), identPath: invocation[.ident].map(path))
+            request.arguments[.file] = try JSON.text(of: proposal)
         } catch { return fail(.refused, "\(error)") }
         return change(Conversation(socketPath: conversation.socketPath, invocation: request))
     }
@@ -24,10 +24,10 @@ struct AccessCommand: Subcommand {
     func reset() -> ExitCode { change(conversation) }
 
     private func change(_ conversation: Conversation) -> ExitCode {
-        let isDryRun = invocation.has("dry-run")
-        if isDryRun || (!invocation.has("yes") && StandardInput.isTerminal) {
+        let isDryRun = invocation.has(.dryRun)
+        if isDryRun || (!invocation.has(.yes) && StandardInput.isTerminal) {
             let (code, preview) = conversation.askForChange(
-                conversation.agentArguments.merging(["dry-run": "true"]) { $1 })
+                conversation.agentArguments.merging([.dryRun: "true"]) { $1 })
             guard let preview else { return code }
             if isDryRun {
                 conversation.show(preview)
@@ -55,7 +55,7 @@ struct AccessCommand: Subcommand {
 
     func show() -> ExitCode {
         conversation.show(AccessListing.self) { listing in
-            StandardOutput.write(invocation.has("maps") ? listing.ident : listing.rules)
+            StandardOutput.write(invocation.has(.maps) ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
             Transcript.complain("note: only root and the agent's user see secrets and the rules' comments\n")
         }

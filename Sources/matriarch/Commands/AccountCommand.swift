@@ -10,13 +10,13 @@ struct AccountCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
     /// The user or the database that the command names.
-    private var name: String { invocation["name"] ?? "" }
+    private var name: String { invocation[.name] ?? "" }
 
     /// Runs the SQL of one command, and turns a failure into a message and an exit code.
     private func attempt(_ work: () throws(PostgresError) -> Void) -> ExitCode {
         do { try work() } catch {
             let isInUse = error.state == SQLState("55006")
-            let canForce = invocation.entry.id == .databaseDrop && !invocation.has("force")
+            let canForce = invocation.entry.id == .databaseDrop && !invocation.has(.force)
             let remedy =
                 isInUse && canForce ? "\n--force ends the sessions that are connected to the database" : ""
             let login = error.exitCode == .notPermitted ? "\n" + access.remedy : ""
@@ -70,7 +70,7 @@ struct AccountCommand: Subcommand {
             let chosen = try chosenPassword()
             let password = chosen ?? SecureRandom.password()
             var request = AccountRequest(.createUser, name)
-            (request.password, request.isSuperuser) = (password, invocation.has("superuser"))
+            (request.password, request.isSuperuser) = (password, invocation.has(.superuser))
             try perform(request)
             if chosen == nil {
                 tell("password: \(password)", .user(name, password: password))
@@ -89,7 +89,7 @@ struct AccountCommand: Subcommand {
 
     /// The first line of the file that is named; nil when none is.
     private func chosenPassword() throws(PostgresError) -> String? {
-        guard let file = invocation["password-file"] else { return nil }
+        guard let file = invocation[.passwordFile] else { return nil }
         let bytes: [UInt8]
         do {
             bytes = try file == "-" ? Array((readLine() ?? "").utf8) : Files.readAll(file, limit: 1 << 20)
@@ -116,7 +116,7 @@ struct AccountCommand: Subcommand {
     func createDatabase() -> ExitCode {
         attempt { () throws(PostgresError) in
             var request = AccountRequest(.createDatabase, name)
-            request.owner = invocation["owner"]
+            request.owner = invocation[.owner]
             try perform(request)
             tell("database \(name) is created", .database(name))
         }
@@ -126,7 +126,7 @@ struct AccountCommand: Subcommand {
         guard isAgreed() else { return .refused }
         return attempt { () throws(PostgresError) in
             var request = AccountRequest(.dropDatabase, name)
-            request.isForced = invocation.has("force")
+            request.isForced = invocation.has(.force)
             try perform(request)
             tell("database \(name) is dropped", .database(name))
         }
@@ -134,7 +134,7 @@ struct AccountCommand: Subcommand {
 
     /// Asks for confirmation on a terminal. A script is not asked.
     private func isAgreed() -> Bool {
-        if invocation.has("yes") || !StandardInput.isTerminal { return true }
+        if invocation.has(.yes) || !StandardInput.isTerminal { return true }
         // The question goes to stderr, because stdout has one value with `--json`.
         Transcript.complain("Database \(name) and all its data will be dropped. Type yes to go on:\n")
         if readLine() == "yes" { return true }
@@ -149,7 +149,7 @@ struct AccountCommand: Subcommand {
             let named = ConnectionURL.hosts(namedBy: invocation)
         else { return .usage }
         return attempt { () throws(PostgresError) in
-            let app = invocation["app"] ?? ""
+            let app = invocation[.app] ?? ""
             let name = Accounts.name(ofApp: app)
             guard configuration.proxyPort != 0 else {
                 throw PostgresError(
@@ -162,7 +162,7 @@ struct AccountCommand: Subcommand {
                 named.isEmpty
                 ? conversation.status().map { ConnectionURL.hosts($0, nearTo: nil) } ?? [] : named
             var request = AccountRequest(.attach, name)
-            request.isSuperuser = invocation.has("superuser")
+            request.isSuperuser = invocation.has(.superuser)
             let password = try perform(request).password ?? ""
             if hosts.isEmpty {
                 warn("the agent did not list the members, so the URL names only this node")
@@ -182,7 +182,7 @@ struct AccountCommand: Subcommand {
 
     func detach() -> ExitCode {
         attempt { () throws(PostgresError) in
-            let app = invocation["app"] ?? ""
+            let app = invocation[.app] ?? ""
             let name = Accounts.name(ofApp: app)
             let owner = Accounts.detachedName(name)
             endElsewhere(after: try perform(AccountRequest(.detach, name)))

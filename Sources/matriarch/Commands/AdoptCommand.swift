@@ -8,13 +8,13 @@ struct AdoptCommand {
 
     /// Returns only when that fails.
     func run() -> ExitCode {
-        let given = invocation["directory"] ?? ""
+        let given = invocation[.directory] ?? ""
         guard let directory = Self.resolved(given) else {
             return fail(.refused, "\(given): \(SystemError(call: "realpath", code: errno))")
         }
         var arguments = [LocalMachine.agentProgram, "--adopt", directory]
-        if invocation.has("check") || invocation.has("dry-run") { arguments.append("--check") }
-        if invocation.has("stop") { arguments.append("--stop") }
+        if invocation.has(.check) || invocation.has(.dryRun) { arguments.append("--check") }
+        if invocation.has(.stop) { arguments.append("--stop") }
         if invocation.wantsJSON { arguments += ["--log_format", "json"] }
         if let file = invocation.config { arguments += ["--config", file] }
         if geteuid() == 0, let owner = try? Files.owner(of: directory), owner.uid != 0 {

@@ -17,7 +17,7 @@ struct ChangeCommand: Subcommand {
         let (code, accepted) = conversation.askForChange(conversation.agentArguments)
         guard let accepted else { return code }
         conversation.show(accepted)
-        if invocation.has("no-wait") { return .done }
+        if invocation.has(.noWait) { return .done }
         var wanted = accepted.answer.document
         return follow(closing) { report in
             // The agent here may be a heartbeat behind the leader.
@@ -53,7 +53,7 @@ struct ChangeCommand: Subcommand {
 
     /// The state of the member that the command names.
     private func progress(_ report: StatusReport) -> String? {
-        guard let name = invocation["node"],
+        guard let name = invocation[.node],
             let line = report.members.first(where: { $0.name == name })
         else { return nil }
         return "\(name): \(line.state.rawValue)" + (line.reason.map { ", \($0)" } ?? "")

@@ -24,7 +24,7 @@ struct ConfigCommand: Subcommand {
         }
         if code != .done, let waiting { warn("\(waiting)") }
         let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
-        if code == .done, !away.isEmpty, !invocation.has("no-wait") {
+        if code == .done, !away.isEmpty, !invocation.has(.noWait) {
             conversation.tell("not in force on \(away.joined(separator: ", ")) yet, which can't be reached")
         }
         return code

@@ -8,11 +8,11 @@ struct EventsCommand: Subcommand {
     func run() -> ExitCode {
         let view = EventsView(screen: .current)
         // Events are folded into stories only when the history is complete.
-        let comesAtOnce = invocation.has("follow") || invocation.has("all")
+        let comesAtOnce = invocation.has(.follow) || invocation.has(.all)
         var events: [LoggedEvent] = []
         let reply = conversation.ask(
             nil, conversation.agentArguments, as: LoggedEvent.self,
-            silence: invocation.has("follow") ? nil : .seconds(30), onLine: { Transcript.complain($0 + "\n") }
+            silence: invocation.has(.follow) ? nil : .seconds(30), onLine: { Transcript.complain($0 + "\n") }
         ) { event, json in
             if invocation.wantsJSON { return StandardOutput.write(json: json) }
             guard let event else { return }

@@ -7,7 +7,7 @@ struct ExplainCommand: Subcommand {
 
     func run() -> ExitCode {
         conversation.show(Explanation.self) {
-            let isAboutOne = invocation["node"] != nil
+            let isAboutOne = invocation[.node] != nil
             StandardOutput.write(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
         }
     }

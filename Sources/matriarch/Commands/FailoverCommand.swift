@@ -16,19 +16,19 @@ struct FailoverCommand: Subcommand {
 
     func run() -> ExitCode {
         let schedule = ScheduleCommand(conversation: conversation)
-        if let time = invocation["at"] { return schedule.add(at: time) }
-        if invocation.has("abort") { return schedule.abortSwitchover() }
+        if let time = invocation[.at] { return schedule.add(at: time) }
+        if invocation.has(.abort) { return schedule.abortSwitchover() }
         var poller = StatusPoller(conversation)
         guard let before = firstStatus(&poller) else { return poller.code }
         if before.source != nil { return fail(.refused, StandbySource.refusal) }
-        if !before.writable, invocation.has("force") {
+        if !before.writable, invocation.has(.force) {
             return ForceCommand(conversation: conversation, before: before).run()
         }
         if let answer = moveUnderWay(before) { return follow(answer, from: before) }
         // A move that waited out another one's pause would undo it.
-        let isSecondMove = invocation["region"] != nil && before.switchoverTo != nil
+        let isSecondMove = invocation[.region] != nil && before.switchoverTo != nil
         let mayWait = invocation.entry.id != .regionMove && !isSecondMove
-        let isWatched = mayWait && !invocation.has("dry-run") && !invocation.has("no-wait") && !before.paused
+        let isWatched = mayWait && !invocation.has(.dryRun) && !invocation.has(.noWait) && !before.paused
         if before.primary == nil, isWatched {
             return conversation.lackOfPermission() ?? awaitSurvivor(before)
         }
@@ -38,7 +38,7 @@ struct FailoverCommand: Subcommand {
             // The primary may have been lost a moment ago, and replaced since.
             return now.primary == nil || now.term > before.term ? awaitSurvivor(before) : code
         }
-        return invocation.has("dry-run") ? tellPlan(accepted) : follow(accepted.answer, from: before)
+        return invocation.has(.dryRun) ? tellPlan(accepted) : follow(accepted.answer, from: before)
     }
 
     /// An agent that has just started knows of no primary until it has heard the other members.
@@ -55,22 +55,22 @@ struct FailoverCommand: Subcommand {
 
     /// The arguments for the agent. A healthy primary needs no `--force`, but a target that is named with it
     /// may be in any region.
-    private func arguments(_ before: StatusReport) -> [String: String] {
+    private func arguments(_ before: StatusReport) -> Arguments {
         var arguments = conversation.agentArguments
-        arguments["no-wait"] = invocation["no-wait"]
-        guard arguments.removeValue(forKey: "force") != nil else { return arguments }
-        let home = before.region(of: invocation["to"])
-        if let home, home != before.primaryRegion { arguments["region"] = home }
+        arguments[.noWait] = invocation[.noWait]
+        guard arguments.removeValue(forKey: .force) != nil else { return arguments }
+        let home = before.region(of: invocation[.to])
+        if let home, home != before.primaryRegion { arguments[.region] = home }
         return arguments
     }
 
     /// Waits for the automatic failover while there is no primary. If the old primary comes back instead, it
     /// is asked for a switchover.
     func awaitSurvivor(_ before: StatusReport) -> ExitCode {
-        let (code, last) = watch(SurvivorStory(before: before, isForced: invocation.has("force")))
+        let (code, last) = watch(SurvivorStory(before: before, isForced: invocation.has(.force)))
         guard code == .done, let last else { return code }
-        let isThere = invocation["to"].map { $0 == last.primary } ?? (last.primary != before.primary)
-        let isHome = invocation["region"].map { $0 == last.region(of: last.primary) } ?? true
+        let isThere = invocation[.to].map { $0 == last.primary } ?? (last.primary != before.primary)
+        let isHome = invocation[.region].map { $0 == last.region(of: last.primary) } ?? true
         guard isThere, isHome else { return run() }
         conversation.tell("Failover complete")
         return finish(CommandAnswer(verdict: .accepted), under: last.primary)
@@ -78,8 +78,8 @@ struct FailoverCommand: Subcommand {
 
     /// The answer to follow if the same region move is already under way; nil otherwise.
     private func moveUnderWay(_ before: StatusReport) -> CommandAnswer? {
-        guard let region = invocation["region"], !invocation.has("dry-run"),
-            let target = before.switchoverTo, (invocation["to"] ?? target) == target,
+        guard let region = invocation[.region], !invocation.has(.dryRun),
+            let target = before.switchoverTo, (invocation[.to] ?? target) == target,
             before.region(of: target) == region, before.region(of: before.primary) != region
         else { return nil }
         return CommandAnswer(verdict: .accepted, target: MemberID(target))
@@ -100,12 +100,12 @@ struct FailoverCommand: Subcommand {
             return finish(answer, under: before.primary)
         }
         for line in answer.warnings { Transcript.complain(line + "\n") }
-        if invocation.has("no-wait") {
+        if invocation.has(.noWait) {
             conversation.tell("Failover to \(target) has begun")
             return finish(answer, under: target)
         }
         let requested: Version = answer.document ?? .none
-        guard let region = invocation["region"], region != before.region(of: before.primary) else {
+        guard let region = invocation[.region], region != before.region(of: before.primary) else {
             return tell(FailoverStory(before: before, target: target, requested: requested), answer)
         }
         if invocation.entry.id == .regionMove {
@@ -125,7 +125,7 @@ struct FailoverCommand: Subcommand {
         var story = begun
         story.opening().forEach(conversation.tell)
         let timeout =
-            invocation["region"] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
+            invocation[.region] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
         let began = BootClock.now()
         var reminder = WaitReminder(timeout: timeout.wholeSeconds)
         var (poller, lastReason) = (StatusPoller(conversation), String?.none)

@@ -15,11 +15,11 @@ struct ForceCommand: Subcommand {
 
     func run() -> ExitCode {
         var arguments = conversation.agentArguments
-        arguments["dry-run"] = "true"
+        arguments[.dryRun] = "true"
         var (code, plan) = plan(arguments)
         guard code == .done else { return code }
         guard let plan else { return follow() }
-        if invocation.has("dry-run") {
+        if invocation.has(.dryRun) {
             for line in plan.answer.lines { conversation.tell("- \(line)") }
             tell(plan, "Nothing was changed")
             return .done
@@ -27,15 +27,15 @@ struct ForceCommand: Subcommand {
         // For a failover, `--force` is a script's consent. Forcing the quorum needs a yes as well.
         guard conversation.isAgreed(to: plan.answer.lines, asks: before == nil || StandardInput.isTerminal)
         else { return .refused }
-        arguments["dry-run"] = nil
+        arguments[.dryRun] = nil
         if let missing = plan.answer.without {
-            arguments["without"] = missing.map(\.name).joined(separator: ",")
+            arguments[.without] = missing.map(\.name).joined(separator: ",")
         }
         var done: Conversation.Accepted?
         (code, done) = conversation.askForChange(arguments)
         guard code == .done, let done else { return code }
         let hasBegun = "The override has begun, and is recorded in the cluster's history"
-        if invocation.has("no-wait") {
+        if invocation.has(.noWait) {
             tell(done, hasBegun)
             return .done
         }
@@ -51,8 +51,8 @@ struct ForceCommand: Subcommand {
     }
 
     /// Asks the agent what would be lost. The plan is nil if a primary accepts writes in the meantime.
-    private func plan(_ arguments: [String: String]) -> (code: ExitCode, accepted: Conversation.Accepted?) {
-        let isWatched = before != nil && !invocation.has("no-wait") && !invocation.has("dry-run")
+    private func plan(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
+        let isWatched = before != nil && !invocation.has(.noWait) && !invocation.has(.dryRun)
         let end = Deadline.after(isWatched ? Self.timeout : .zero)
         var poller = StatusPoller(conversation)
         var hasTold = false

@@ -34,13 +34,13 @@ struct ImportCommand: Subcommand {
     }
 
     private func translate() throws(ImportError) -> Translation {
-        let path = invocation["file"] ?? ""
+        let path = invocation[.file] ?? ""
         let secret = configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
         let present = Files.exists(secret) ? secret : nil
         if invocation.entry.id == .importRepmgr {
             return try .ofRepmgr(path, files: LocalMachine.files, secretFile: present)
         }
         return try .ofPatroni(
-            path, dynamic: invocation["dynamic"], files: LocalMachine.files, secretFile: present)
+            path, dynamic: invocation[.dynamic], files: LocalMachine.files, secretFile: present)
     }
 }

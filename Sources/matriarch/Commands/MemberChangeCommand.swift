@@ -45,9 +45,9 @@ struct MemberChangeCommand: Subcommand {
     ///
     /// - Returns: the exit code; nil when the change is to be submitted.
     private func preliminaries() -> ExitCode? {
-        let isDryRun = invocation.has("dry-run")
-        guard isDryRun || terminal != nil && !invocation.has("yes") else { return nil }
-        let question = ["command": invocation.entry.name, "node": name]
+        let isDryRun = invocation.has(.dryRun)
+        guard isDryRun || terminal != nil && !invocation.has(.yes) else { return nil }
+        let question = [Flag.command: invocation.entry.name, .node: name]
         let reply = conversation.ask(.memberPreview, question, as: MemberPreview.self)
         // An older agent does not know the request.
         if reply.code == .usage {
@@ -79,7 +79,7 @@ struct MemberChangeCommand: Subcommand {
         Conversation.confirm(question) { terminal?() } ? nil : .refused
     }
 
-    private var name: String { invocation["node"] ?? "" }
+    private var name: String { invocation[.node] ?? "" }
 
     /// Nil when the status does not list the member.
     private func isVoter(in report: StatusReport) -> Bool? {

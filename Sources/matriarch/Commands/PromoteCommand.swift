@@ -10,16 +10,16 @@ struct PromoteCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        let arguments = invocation.arguments.filter { ["dry-run", "force"].contains($0.key) }
-        if invocation.has("force"), !invocation.has("dry-run"), !invocation.has("yes") {
-            let (code, plan) = ask(arguments.merging(["dry-run": "true"]) { $1 })
+        let arguments = invocation.arguments.filter { [Flag.dryRun, .force].contains($0.key) }
+        if invocation.has(.force), !invocation.has(.dryRun), !invocation.has(.yes) {
+            let (code, plan) = ask(arguments.merging([.dryRun: "true"]) { $1 })
             guard let plan = plan?.answer else { return code }
             guard conversation.isAgreed(to: plan.lines, asks: !plan.warnings.isEmpty) else { return .refused }
         }
         let (code, accepted) = ask(arguments)
         guard let accepted else { return code }
         conversation.show(accepted)
-        guard !invocation.has("dry-run") else {
+        guard !invocation.has(.dryRun) else {
             conversation.tell("Nothing was changed")
             return .done
         }
@@ -27,7 +27,7 @@ struct PromoteCommand: Subcommand {
     }
 
     /// The leader answers once it has had a fresh look at the source.
-    private func ask(_ arguments: [String: String]) -> (code: ExitCode, accepted: Conversation.Accepted?) {
+    private func ask(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         let deadline = Deadline.after(Self.timeout)
         while true {
             let isLast = deadline.isPast

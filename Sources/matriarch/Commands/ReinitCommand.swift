@@ -8,7 +8,7 @@ struct ReinitCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        let name = invocation["node"] ?? ""
+        let name = invocation[.node] ?? ""
         var hasBegun = false
         let change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
         return change.run(closing: "\(name) is cloned and streaming again") { report in

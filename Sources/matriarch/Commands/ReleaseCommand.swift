@@ -27,7 +27,7 @@ struct ReleaseCommand: Subcommand {
     func run() -> ExitCode {
         let (deadline, lastTry) = (newDeadline, Deadline.after(Self.exitTimeout))
         while !deadline.isPast {
-            let reply = conversation.ask(.release, ["dry-run": "true"], as: CommandAnswer.self)
+            let reply = conversation.ask(.release, [.dryRun: "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
             let (code, failure) = (reply.code, reply.failure)
             if code == .unreachable {
@@ -46,7 +46,7 @@ struct ReleaseCommand: Subcommand {
     private var newDeadline: Deadline { Deadline.after(configuration.stopTimeout + Self.margin) }
 
     private func releaseCluster(_ plan: [String]) -> ExitCode {
-        if invocation.has("dry-run") { return show(plan: plan) }
+        if invocation.has(.dryRun) { return show(plan: plan) }
         guard conversation.isAgreed(to: plan) else { return .refused }
         let code = conversation.askForChange([:]).code
         guard code == .done else { return code }
@@ -68,8 +68,8 @@ struct ReleaseCommand: Subcommand {
 
     /// - Returns: nil while an agent has the state.
     private func releaseNode() -> ExitCode? {
-        var outcome = agentProgram(invocation.has("dry-run") ? ["--check"] : [])
-        if outcome.code == .done, invocation.has("dry-run") { return show(plan: outcome.lines) }
+        var outcome = agentProgram(invocation.has(.dryRun) ? ["--check"] : [])
+        if outcome.code == .done, invocation.has(.dryRun) { return show(plan: outcome.lines) }
         if outcome.code == .usage {
             guard conversation.isAgreed(to: ["matriarchd does not run here"] + outcome.lines) else {
                 return .refused

@@ -10,17 +10,17 @@ struct RestartCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        if invocation["node"] != nil, invocation.has("rolling") {
+        if invocation[.node] != nil, invocation.has(.rolling) {
             return fail(.usage, "NODE and --rolling exclude each other")
         }
         let schedule = ScheduleCommand(conversation: conversation)
-        if let time = invocation["at"] { return schedule.add(at: time) }
-        if invocation.has("abort") { return schedule.abortRestart() }
-        guard invocation.has("rolling") else {
-            if let name = invocation["node"], let refusal = refusal(to: name) {
+        if let time = invocation[.at] { return schedule.add(at: time) }
+        if invocation.has(.abort) { return schedule.abortRestart() }
+        guard invocation.has(.rolling) else {
+            if let name = invocation[.node], let refusal = refusal(to: name) {
                 return fail(.refused, "\(refusal)")
             }
-            let (code, accepted) = ask(invocation["node"])
+            let (code, accepted) = ask(invocation[.node])
             if let accepted { conversation.show(accepted) }
             return code
         }
@@ -43,7 +43,7 @@ struct RestartCommand: Subcommand {
 
     private func ask(_ name: String?) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         conversation.tell("Restarting Postgres on \(name ?? "this node"): this may take a minute")
-        return conversation.askForChange(name.map { ["node": $0] } ?? [:], silence: RestartCommand.silence)
+        return conversation.askForChange(name.map { [.node: $0] } ?? [:], silence: RestartCommand.silence)
     }
 
     private func restart(_ name: String, _ tell: (AnswerLine) -> Void) -> ExitCode {

@@ -27,7 +27,7 @@ struct RotateCommand: Subcommand {
     private func rotateSecret() throws(Rotation.Failure) -> RotationStory {
         let rotation = Rotation(conversation: conversation, subject: [:])
         let before = try rotation.progress()
-        if invocation.has("dry-run") {
+        if invocation.has(.dryRun) {
             let status = try rotation.status()
             let lostProxies = status.members.filter { $0.role == .proxy && !$0.reachable }.map(\.name)
             let missing = (status.security?.withFormerSecret ?? []).filter { !lostProxies.contains($0) }
@@ -37,7 +37,7 @@ struct RotateCommand: Subcommand {
             }
             return .planOfSecret(before, status)
         }
-        let new = ["key": SecureRandom.key(), "secret": ClusterSecret.random().hexadecimal]
+        let new = [Flag.key: SecureRandom.key(), .secret: ClusterSecret.random().hexadecimal]
         let (status, progress) = try rotation.carryOut(new) { status, security in
             let waiting = status.reachable(among: security.withFormerSecret)
             return waiting.isEmpty
@@ -47,16 +47,16 @@ struct RotateCommand: Subcommand {
     }
 
     private func rotatePassword() throws(Rotation.Failure) -> RotationStory {
-        let word = invocation["role"] ?? ""
+        let word = invocation[.role] ?? ""
         guard let role = RotatedRole(rawValue: word) else {
             throw Rotation.Failure(.usage, RotatedRole.refusal(to: word))
         }
-        let rotation = Rotation(conversation: conversation, subject: ["role": word])
+        let rotation = Rotation(conversation: conversation, subject: [.role: word])
         let before = try rotation.progress()
         let password = try givenPassword() ?? SecureRandom.password()
-        if invocation.has("dry-run") { return .planOfPassword(role, before, try rotation.status()) }
+        if invocation.has(.dryRun) { return .planOfPassword(role, before, try rotation.status()) }
         var replayEnd: Deadline?
-        let (status, progress) = try rotation.carryOut(["password": password]) { status, security in
+        let (status, progress) = try rotation.carryOut([.password: password]) { status, security in
             guard let primary = status.primary, status.writable else { return "no primary is open" }
             let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
             guard waiting.isEmpty else { return "it is not in force on \(waiting.joined(separator: ", "))" }
@@ -69,7 +69,7 @@ struct RotateCommand: Subcommand {
     }
 
     private func givenPassword() throws(Rotation.Failure) -> String? {
-        guard let path = invocation["password-file"] else { return nil }
+        guard let path = invocation[.passwordFile] else { return nil }
         do {
             let content = path == "-" ? try Self.readInput() : try Files.readAll(path, limit: Self.fileLimit)
             return try PasswordText.read(content)

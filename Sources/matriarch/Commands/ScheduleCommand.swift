@@ -10,7 +10,7 @@ struct ScheduleCommand: Subcommand {
     private var kind: ScheduledCommand.Kind { invocation.entry.id == .restart ? .restart : .switchover }
 
     func add(at text: String) -> ExitCode {
-        if let flag = ["abort", "force"].first(where: invocation.has) {
+        if let flag = [Flag.abort, .force].first(where: invocation.has) {
             return fail(.usage, "--at and --\(flag) exclude each other")
         }
         let time: ScheduleTime
@@ -23,7 +23,7 @@ struct ScheduleCommand: Subcommand {
                 conversation.tell(line)
             }
         }
-        if invocation.has("dry-run") {
+        if invocation.has(.dryRun) {
             let date = ScheduledCommand(kind, at: time.seconds, member: nil).date
             conversation.tell("Would schedule a switchover for \(date). If it were due now:")
             return FailoverCommand(conversation: conversation(at: nil)).run()
@@ -44,7 +44,7 @@ struct ScheduleCommand: Subcommand {
 
     func abortRestart() -> ExitCode {
         ChangeCommand(conversation: conversation).run(closing: nil) { report in
-            let name = invocation["node"]
+            let name = invocation[.node]
             return report.scheduled?.contains { $0.kind == .restart && $0.member?.name == name } != true
         }
     }
@@ -68,7 +68,7 @@ struct ScheduleCommand: Subcommand {
     /// The agent gets the time in seconds since 1970, as its time zone may be another.
     private func conversation(at seconds: Int64?) -> Conversation {
         var changed = invocation
-        changed.arguments["at"] = seconds.map(String.init)
+        changed.arguments[.at] = seconds.map(String.init)
         return Conversation(socketPath: conversation.socketPath, invocation: changed)
     }
 }

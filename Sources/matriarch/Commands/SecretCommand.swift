@@ -8,7 +8,7 @@ struct SecretCommand: Subcommand {
     let configuration: Configuration
 
     func run() -> ExitCode {
-        let path = invocation["output"] ?? configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
+        let path = invocation[.output] ?? configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
         do {
             let secret = try ClusterSecret.create(path)
             let lines = [

@@ -10,22 +10,22 @@ struct StatusCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
-        guard invocation.has("watch") else { return show() }
-        if invocation.has("check") {
+        guard invocation.has(.watch) else { return show() }
+        if invocation.has(.check) {
             return fail(.usage, "--check and --watch exclude each other")
         }
         if !StandardOutput.isTerminal || invocation.wantsJSON { return repeatedly() }
         return watch()
     }
 
-    private var node: String? { invocation["node"] }
+    private var node: String? { invocation[.node] }
 
     private func show() -> ExitCode {
-        let proofs = invocation.has("check") ? prove() : nil
+        let proofs = invocation.has(.check) ? prove() : nil
         let reply = conversation.ask(as: StatusReport.self)
         if invocation.wantsJSON, node == nil, let json = reply.json {
             StandardOutput.write(json: json)
-            if !invocation.has("check") { return .done }
+            if !invocation.has(.check) { return .done }
         }
         guard var report = reply.value else { return reply.failed() }
         guard isKnown(in: report) else { return .refused }
@@ -34,7 +34,7 @@ struct StatusCommand: Subcommand {
             if invocation.wantsJSON { StandardOutput.write(jsonOf: member) }
             report.members = [member]
         }
-        let faults = invocation.has("check") ? StatusCommand.faults(of: report, proofs) : []
+        let faults = invocation.has(.check) ? StatusCommand.faults(of: report, proofs) : []
         for fault in faults { warn("\(fault)") }
         return faults.isEmpty ? .done : .refused
     }
@@ -42,8 +42,8 @@ struct StatusCommand: Subcommand {
     /// Has the members try their readiness. Nil when the agent can't do that: the status then decides alone,
     /// or its request tells what is wrong.
     private func prove() -> [MemberCheck]? {
-        var arguments = ["round": "true"]
-        arguments["node"] = node
+        var arguments = [Flag.round: "true"]
+        arguments[.node] = node
         return conversation.ask(.checks, arguments, as: [MemberCheck].self).value
     }
 
@@ -79,7 +79,7 @@ struct StatusCommand: Subcommand {
     }
 
     private func lines(_ report: StatusReport, _ screen: Screen) -> [String] {
-        let view = StatusView(report: report, screen: screen, isWide: invocation.has("wide"))
+        let view = StatusView(report: report, screen: screen, isWide: invocation.has(.wide))
         guard let member = report.members.first(where: { $0.name == node }) else { return view.lines }
         return MemberView(member: member, status: view).lines
     }

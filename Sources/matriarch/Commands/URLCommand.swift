@@ -11,7 +11,7 @@ struct URLCommand: Subcommand {
         guard let format = URLFormat.chosen(by: invocation),
             let named = ConnectionURL.hosts(namedBy: invocation)
         else { return .usage }
-        guard named.isEmpty || invocation["region"] == nil else {
+        guard named.isEmpty || invocation[.region] == nil else {
             return fail(.usage, "--region orders the members, and --host names none: give one of the two")
         }
         var poller = StatusPoller(conversation)
@@ -20,22 +20,22 @@ struct URLCommand: Subcommand {
             let reason = report.reason ?? "see `matriarch doctor`"
             return fail(.tryAgain, "there is no cluster yet: \(reason)")
         }
-        let isReadOnly = invocation.has("readonly")
+        let isReadOnly = invocation.has(.readonly)
         let port = isReadOnly ? configuration.proxyReadonlyPort : configuration.proxyPort
         guard port != 0 else {
             let key = isReadOnly ? "proxy_readonly_port" : "proxy_port"
             return fail(
                 .refused, "\(key) is 0 on this node, which turns the port off; set it, or use another node")
         }
-        let region = invocation["region"]
+        let region = invocation[.region]
         if let region, !report.members.contains(where: { $0.region == region }) {
             let known = Set(report.members.map(\.region)).sorted().joined(separator: ", ")
             return fail(.refused, "no member is in region \(region); the regions are: \(known)")
         }
         let url = ConnectionURL(
             hosts: named.isEmpty ? ConnectionURL.hosts(report, nearTo: region) : named, port: port,
-            user: invocation["user"] ?? configuration.operatorRole,
-            database: invocation["database"] ?? "postgres", timeout: configuration.loginTime
+            user: invocation[.user] ?? configuration.operatorRole,
+            database: invocation[.database] ?? "postgres", timeout: configuration.loginTime
         ).text(format)
         return succeed(Receipt.url(url), lines: [url])
     }

@@ -24,19 +24,19 @@ struct UpgradeCommand: Subcommand {
 
     func run() -> ExitCode {
         var arguments = conversation.agentArguments
-        arguments["dry-run"] = "true"
+        arguments[.dryRun] = "true"
         let (checked, findings) = check(arguments)
         guard let findings else { return checked }
-        arguments["dry-run"] = nil
+        arguments[.dryRun] = nil
         let (code, plan) = conversation.askForChange(arguments)
         guard let plan = plan?.answer else { return code }
         for line in plan.lines { conversation.tell("- \(line)") }
-        if invocation.has("dry-run") {
+        if invocation.has(.dryRun) {
             let closing = "no member found an obstacle; nothing was changed"
             return succeed(Both(first: plan, second: findings), lines: [closing])
         }
-        guard invocation.has("yes") || Conversation.confirm() else { return .refused }
-        arguments["yes"] = "true"
+        guard invocation.has(.yes) || Conversation.confirm() else { return .refused }
+        arguments[.yes] = "true"
         let before = conversation.status()?.upgrade?.id
         return carryOut(arguments, beside: findings) { status in
             guard let upgrade = status.upgrade, upgrade.id != before else { return .lost }
@@ -67,9 +67,9 @@ struct UpgradeCommand: Subcommand {
     ///
     /// - Returns: nil when the command is to go on.
     private func refusal(asks: Bool) -> ExitCode? {
-        let (code, plan) = conversation.askForChange(["dry-run": "true"])
+        let (code, plan) = conversation.askForChange([.dryRun: "true"])
         guard let plan else { return code }
-        if invocation.has("dry-run") {
+        if invocation.has(.dryRun) {
             conversation.show(plan)
             conversation.tell("nothing was changed")
             return .done
@@ -89,8 +89,8 @@ struct UpgradeCommand: Subcommand {
     }
 
     /// - Returns: the findings, unless there is an obstacle or an error.
-    private func check(_ arguments: [String: String]) -> (ExitCode, UpgradeReport?) {
-        if arguments["to"] != nil {
+    private func check(_ arguments: Arguments) -> (ExitCode, UpgradeReport?) {
+        if arguments[.to] != nil {
             conversation.tell("the members check the upgrade; with many tables that takes minutes")
         }
         let reply = conversation.ask(nil, arguments, as: UpgradeReport.self, silence: nil)
@@ -127,7 +127,7 @@ struct UpgradeCommand: Subcommand {
 
     /// Makes the request, and tells each phase until `judge` finds it ended.
     private func carryOut(
-        _ arguments: [String: String], beside findings: UpgradeReport? = nil,
+        _ arguments: Arguments, beside findings: UpgradeReport? = nil,
         judge: (StatusReport) -> Progress
     ) -> ExitCode {
         let (code, accepted) = conversation.askForChange(arguments)

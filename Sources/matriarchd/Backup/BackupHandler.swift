@@ -7,9 +7,28 @@ import Supervision
 
 /// Serves `matriarch backup create` and `matriarch backup list` on any member.
 final class BackupHandler {
-    /// Ask the primary to read the repository now, or only its timelines. Every other question is a ticket,
-    /// as JSON.
-    private static let (readAgain, timelines) = ("read", "timelines")
+    /// Has the primary's agent read the repository now, or only its timelines; or asks how far a backup is.
+    enum Question: PeerText {
+        case read, timelines
+        case backup(BackupKeeper.Ticket)
+
+        init?(_ text: String) {
+            let backup = JSON.read(BackupKeeper.Ticket.self, from: text.utf8).map(Self.backup)
+            guard let known = backup ?? ["read": .read, "timelines": .timelines][text] else { return nil }
+            self = known
+        }
+
+        var text: String {
+            get throws {
+                switch self {
+                case .read: "read"
+                case .timelines: "timelines"
+                case .backup(let ticket): try JSON.text(of: ticket)
+                }
+            }
+        }
+    }
+
     private static let notConfigured = "backups are not set up: see `matriarch backup configure --help`"
     private static let pollInterval = Duration.milliseconds(250)
     /// How long the cluster may be without a primary.
@@ -29,18 +48,20 @@ final class BackupHandler {
         keepers = RepositoryRank.allCases.map { BackupKeeper($0, node: node, loop: loop, clock: clock) }
         (keepers[0].other, keepers[1].other) = (keepers[1], keepers[0])
         peers.serve(PeerRequests.backup) { [keepers] question, reply in
-            var looks = keepers.count
-            for keeper in keepers {
-                if question == Self.readAgain { keeper.readAgain() }
-                guard question == Self.timelines else { continue }
-                keeper.lookForTimelines {
-                    looks -= 1
-                    if looks == 0 { reply(nil) }
+            switch question {
+            case .backup(let ticket): reply(keepers[ticket.rank == .second ? 1 : 0].progress(of: ticket))
+            case .read:
+                for keeper in keepers { keeper.readAgain() }
+                reply(nil)
+            case .timelines:
+                var looks = keepers.count
+                for keeper in keepers {
+                    keeper.lookForTimelines {
+                        looks -= 1
+                        if looks == 0 { reply(nil) }
+                    }
                 }
             }
-            guard question != Self.timelines else { return }
-            let ticket = JSON.read(BackupKeeper.Ticket.self, from: question.utf8)
-            reply(ticket.map { keepers[$0.rank == .second ? 1 : 0].progress(of: $0) })
         }
     }
 
@@ -50,7 +71,7 @@ final class BackupHandler {
             listeners.append(call)
             return list()
         }
-        let word = call.arguments["type"] ?? BackupCatalog.Kind.full.rawValue
+        let word = call.arguments[.type] ?? BackupCatalog.Kind.full.rawValue
         guard let kind = BackupCatalog.Kind(rawValue: word) else {
             return call.fail(.usage, "--type must be full, diff or incr, not '\(word)'")
         }
@@ -65,7 +86,7 @@ final class BackupHandler {
         guard node.document?.backup != nil else { return done() }
         var pending: (() -> Void)? = done
         loop.after(Self.answerTimeout) { pending.take()?() }
-        peers.ask(node.openPrimary, PeerRequests.backup, Self.timelines, within: Self.answerTimeout) { _ in
+        peers.ask(node.openPrimary, PeerRequests.backup, .timelines, within: Self.answerTimeout) { _ in
             pending.take()?()
         }
     }
@@ -111,7 +132,7 @@ final class BackupHandler {
         var ticket = BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind, rank: rank)
         var deadline = Deadline.after(Self.timeout)
         peers.poll(PeerRequests.backup, within: Self.answerTimeout) { [node] in
-            (node.openPrimary, (try? JSON.text(of: ticket)) ?? "")
+            (node.openPrimary, .backup(ticket))
         } heard: { [node] answer, _ in
             let progress = answer.flatMap(\.self) ?? BackupProgress(.withoutPrimary)
             if progress.stage != .withoutPrimary { deadline = Deadline.after(Self.timeout) }
@@ -174,7 +195,7 @@ final class BackupHandler {
             } else if found.gap != known?.gap || found.newest != known?.newest
                 || found.foreignTimelines != known?.foreignTimelines
             {
-                peers.ask(node.openPrimary, PeerRequests.backup, Self.readAgain) { _ in }
+                peers.ask(node.openPrimary, PeerRequests.backup, .read) { _ in }
             }
             return report
         }

@@ -22,7 +22,7 @@ final class RepositoryHandler {
         /// The members whose Postgres runs with `archive_mode` off.
         var toRestart: [String] = []
 
-        func has(_ flag: String) -> Bool { call.arguments[flag] != nil }
+        func has(_ flag: Flag) -> Bool { call.arguments[flag] != nil }
         var command: BackupChange {
             rank == .first ? .policy(wanted) : .second(repository: wanted?.repository)
         }
@@ -45,10 +45,10 @@ final class RepositoryHandler {
         guard let document = node.document else {
             return call.fail(.tryAgain, "this node is in no cluster yet")
         }
-        if let payload = call.arguments["second-repository"] { return takeSecond(call, payload, document) }
+        if let payload = call.arguments[.secondRepository] { return takeSecond(call, payload, document) }
         let (present, second) = (document.backup, document.backups(.second)?.policy)
-        if call.arguments["off"] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
-        guard let payload = call.arguments["repository"] else {
+        if call.arguments[.off] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
+        guard let payload = call.arguments[.repository] else {
             let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
             return call.reply(RepositoryAnswer(present, second: second, lines: present == nil ? [hint] : []))
         }
@@ -61,7 +61,7 @@ final class RepositoryHandler {
         }
         let change = Change(call: call, present: present, wanted: wanted, other: second)
         guard asked.repository.isEmpty else { return look(change, RepositoryTrial(wanted)) }
-        if change.has("dry-run") { return change.end("The schedule would be changed") }
+        if change.has(.dryRun) { return change.end("The schedule would be changed") }
         commit(change) { change.end("The schedule is changed") }
     }
 
@@ -75,10 +75,10 @@ final class RepositoryHandler {
             guard let location = present?.repository.location else {
                 return change.end("There is no second repository")
             }
-            if change.has("dry-run") { return change.end("Nothing more would go to \(location)") }
+            if change.has(.dryRun) { return change.end("Nothing more would go to \(location)") }
             return commit(change) { change.end("Nothing more goes to \(location), which stays as it is") }
         }
-        guard document.backup != nil || call.arguments["dry-run"] != nil else {
+        guard document.backup != nil || call.arguments[.dryRun] != nil else {
             return call.fail(.refused, "the cluster has no first repository: give --repository too")
         }
         do {
@@ -93,7 +93,7 @@ final class RepositoryHandler {
         guard let location = change.present?.repository.location else {
             return change.end("Backups are off already")
         }
-        if change.has("dry-run") {
+        if change.has(.dryRun) {
             return change.end("Backups and WAL archiving would end; \(location) would stay as it is")
         }
         commit(change) { change.end("Backups and WAL archiving are off; \(location) stays as it is") }
@@ -114,7 +114,7 @@ final class RepositoryHandler {
         let members = holders.filter { $0 == primary || started.contains($0.name) }
         let absent = holders.filter { !members.contains($0) }.map(\.name).joined(separator: ", ")
         if !absent.isEmpty {
-            guard change.has("yes") else {
+            guard change.has(.yes) else {
                 let reason =
                     "the repository can't be tested on \(absent): wait for state started, or say --yes"
                 return change.call.fail(.tryAgain, reason)
@@ -128,7 +128,7 @@ final class RepositoryHandler {
             if let name = results.outcomes.lazy.compactMap(\.outcome?.ownArchiver).first {
                 let own =
                     "the \(name) of \(results.members { $0.ownArchiver != nil }.joined(separator: ", "))"
-                guard change.has("yes") || change.has("dry-run") else {
+                guard change.has(.yes) || change.has(.dryRun) else {
                     let reason =
                         "\(own) would be replaced, and its archive get no more WAL: say --yes to agree"
                     return change.call.fail(.refused, reason)
@@ -151,7 +151,7 @@ final class RepositoryHandler {
             }
             trials.run(.join, of: trial, on: members) { [self] joined in
                 if let refusal = joined.refusal { return undo { _ in self.refuse(change, refusal) } }
-                guard change.has("dry-run") else { return keep(change, trial, at: primary) }
+                guard change.has(.dryRun) else { return keep(change, trial, at: primary) }
                 undo { undone in
                     if let refusal = undone.refusal { return self.refuse(change, refusal) }
                     change.end("The repository works, and backups would go there")

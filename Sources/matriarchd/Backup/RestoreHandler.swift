@@ -42,7 +42,7 @@ final class RestoreHandler {
 
     /// The repository of `--from`; nil when the call is refused.
     func rank(for call: ControlCall, otherwise usual: RepositoryRank) -> RepositoryRank? {
-        guard let word = call.arguments["from"] else { return usual }
+        guard let word = call.arguments[.from] else { return usual }
         guard let rank = RepositoryRank(rawValue: word) else {
             call.fail(.usage, "--from must be first or second, not '\(word)'")
             return nil

@@ -13,8 +13,17 @@ final class VerifyHandler {
     /// The rest after a scheduled test, during which its result reaches the document.
     private static let rest = Duration.seconds(60)
 
-    /// A ticket for the second repository begins with it.
-    private static let secondMark = "second "
+    struct Ticket: PeerText {
+        private static let secondMark = "second "
+        let text: String
+
+        init(_ text: String) { self.text = text }
+        init(for rank: RepositoryRank) {
+            text = (rank == .second ? Self.secondMark : "") + SecureRandom.key()
+        }
+
+        var rank: RepositoryRank { text.hasPrefix(Self.secondMark) ? .second : .first }
+    }
 
     private let node: any NodeView
     private let loop: EventLoop
@@ -32,7 +41,9 @@ final class VerifyHandler {
     ) {
         self.clock = clock
         (self.node, self.loop, self.peers, self.restorer) = (node, loop, peers, restorer)
-        peers.serve(PeerRequests.verify) { [unowned self] ticket, reply in reply(work(on: ticket)) }
+        peers.serve(PeerRequests.verify) { [unowned self] ticket, reply in
+            reply(work(on: ticket.text, ticket.rank))
+        }
         removeLeftovers()
     }
 
@@ -42,7 +53,7 @@ final class VerifyHandler {
         }
         guard let rank = restorer.rank(for: call, otherwise: .first) else { return }
         var members = candidates()
-        if let name = call.arguments["node"] {
+        if let name = call.arguments[.node] {
             let able = document.members.filter { $0.kind != .witness }.map(\.id)
             guard able.contains(MemberID(name)) else {
                 let names = able.map(\.name).joined(separator: ", ")
@@ -115,7 +126,7 @@ final class VerifyHandler {
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
             return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }
-        let ticket = (rank == .second ? Self.secondMark : "") + SecureRandom.key()
+        let ticket = Ticket(for: rank)
         peers.poll(PeerRequests.verify, next: { (member, ticket) }) { [self] answer, silences in
             var news = answer ?? VerifyNews(member: member.name)
             if news.result != nil {
@@ -133,9 +144,8 @@ final class VerifyHandler {
     // MARK: this member's tests
 
     /// A new ticket begins a test, or joins the one that runs.
-    private func work(on ticket: String) -> VerifyNews {
+    private func work(on ticket: String, _ rank: RepositoryRank) -> VerifyNews {
         if isCleaning { return VerifyNews(member: node.me.name) }
-        let rank: RepositoryRank = ticket.hasPrefix(Self.secondMark) ? .second : .first
         if let job, job.isRunning || job.tickets.contains(ticket) {
             // The test of the other repository ends first.
             guard job.rank == rank else { return VerifyNews(member: node.me.name) }

@@ -44,7 +44,7 @@ final class AccessHandler {
         do { listing = try AccessListing(policy, peerRole: peerRole, showsSecrets: showsSecrets) } catch {
             return call.fail(.refused, error.description)
         }
-        guard call.arguments["effective"] != nil else { return call.reply(listing) }
+        guard call.arguments[.effective] != nil else { return call.reply(listing) }
         answer(call) { instance in
             var effective = listing
             (effective.rules, effective.ident) = try instance.effectiveAccess(showsSecrets: showsSecrets)
@@ -53,12 +53,12 @@ final class AccessHandler {
     }
 
     private func check(_ call: ControlCall) {
-        guard let user = call.arguments["user"], let database = call.arguments["database"],
-            let address = call.arguments["address"]
+        guard let user = call.arguments[.user], let database = call.arguments[.database],
+            let address = call.arguments[.address]
         else { return call.fail(.usage, "access check needs --user, --database and --address") }
         guard
             let question = AccessQuestion(
-                user: user, database: database, address: address, tls: call.arguments["tls"] != nil)
+                user: user, database: database, address: address, tls: call.arguments[.tls] != nil)
         else { return call.fail(.usage, "--address \(address): must be one IP address, or local") }
         let members = node.document?.membersWithoutData ?? [:]
         answer(call) { [policy] in try $0.decision(on: question, policy, withoutData: members) }
@@ -92,7 +92,7 @@ final class AccessHandler {
     }
 
     private func reset(_ call: ControlCall) {
-        guard call.arguments["dry-run"] != nil else { return change(to: nil, call, call.conclude) }
+        guard call.arguments[.dryRun] != nil else { return change(to: nil, call, call.conclude) }
         let risk = "the rules would be removed, and every role with a password could log in from anywhere"
         let line: AnswerLine =
             policy == nil ? .plain("no rules are set, so nothing would be changed") : .warning(risk)
@@ -101,7 +101,7 @@ final class AccessHandler {
 
     /// The command line sends the content of the files in place of the operand.
     private func set(_ call: ControlCall) {
-        guard let proposal: AccessProposal = JSON.read(from: (call.arguments["file"] ?? "").utf8) else {
+        guard let proposal: AccessProposal = JSON.read(from: (call.arguments[.file] ?? "").utf8) else {
             return call.fail(.usage, "the rules are not understood; are agent and command of one version?")
         }
         let wanted: AccessPolicy
@@ -114,7 +114,7 @@ final class AccessHandler {
         testEverywhere(wanted) { trials in
             var outcome = Self.outcome(of: trials, proposal)
             guard outcome.verdict == .accepted else { return call.conclude(outcome) }
-            if call.arguments["dry-run"] != nil {
+            if call.arguments[.dryRun] != nil {
                 outcome.content.insert(
                     .plain("the rules are valid, and would replace the present ones"), at: 0)
                 return call.conclude(outcome)

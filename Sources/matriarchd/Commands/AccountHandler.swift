@@ -20,47 +20,57 @@ final class AccountHandler {
         self.peers = peers
         jobs = AccountJobs(node: node, loop: loop)
         sessions = RelayedSessions(node: node, loop: loop)
-        peers.serve(PeerRequests.accounts) { [unowned self] payload, reply in
-            guard let step = step(in: payload) else { return reply(AccountProgress(.olderAgent)) }
-            step.take(reply)
+        peers.serve(PeerRequests.accounts) { [unowned self] step, reply in
+            switch step {
+            case .relay(let step): sessions.take(step, reply)
+            case .account(let step): jobs.take(step, reply)
+            case .unknown: reply(AccountProgress(.olderAgent))
+            }
         }
     }
 
-    private struct Step {
-        let member: String?
-        let ticket: String?
-        let take: (@escaping (AccountProgress) -> Void) -> Void
-    }
+    enum Step: PeerText {
+        case relay(RelayStep)
+        case account(AccountStep)
+        case unknown
 
-    private func step(in payload: String) -> Step? {
-        if let step: RelayStep = JSON.read(from: payload.utf8) {
-            return Step(member: step.member, ticket: step.ticket) { [sessions] in sessions.take(step, $0) }
+        init(_ text: String) {
+            let relay = JSON.read(RelayStep.self, from: text.utf8).map(Self.relay)
+            self = relay ?? JSON.read(AccountStep.self, from: text.utf8).map(Self.account) ?? .unknown
         }
-        guard let step: AccountStep = JSON.read(from: payload.utf8) else { return nil }
-        return Step(member: step.member, ticket: step.ticket) { [jobs] in jobs.take(step, $0) }
+
+        /// Nil stands for the open primary.
+        var member: String? {
+            switch self {
+            case .relay(let step): step.member
+            case .account(let step): step.member
+            case .unknown: nil
+            }
+        }
+
+        var text: String {
+            get throws {
+                switch self {
+                case .relay(let step): try JSON.text(of: step)
+                case .account(let step): try JSON.text(of: step)
+                case .unknown: ""
+                }
+            }
+        }
     }
 
     func take(_ call: ControlCall) {
-        guard let payload = call.arguments["matter"], let step = step(in: payload) else {
+        let step = Step(call.arguments[.matter] ?? "")
+        if case .unknown = step {
             return call.fail(.usage, "the request on roles or databases is not understood")
         }
         guard let member = step.member.map({ MemberID($0) }) ?? node.openPrimary else {
             return call.reply(AccountProgress(.notNow, "the cluster has no primary that takes writes"))
         }
-        let reply = { (progress: AccountProgress) in
-            var progress = progress
+        peers.ask(member, PeerRequests.accounts, step, within: Self.timeout) {
+            var progress = $0 ?? AccountProgress(.silent, "the agent of \(member) does not answer")
             progress.member = member.name
             call.reply(progress)
         }
-        if step.ticket == nil, isOlder(member) { return reply(AccountProgress(.olderAgent)) }
-        peers.ask(member, PeerRequests.accounts, payload, within: Self.timeout) {
-            reply($0 ?? AccountProgress(.silent, "the agent of \(member) does not answer"))
-        }
-    }
-
-    /// Releases before 0.3 ignore the question.
-    private func isOlder(_ member: MemberID) -> Bool {
-        let version = node.status().members.first { $0.name == member.name }?.agentVersion ?? ""
-        return version.hasPrefix("0.1.") || version.hasPrefix("0.2.")
     }
 }

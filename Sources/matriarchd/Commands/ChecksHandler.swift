@@ -33,12 +33,12 @@ final class ChecksHandler {
             loop.after(.milliseconds(50)) { [self] in take(call) }
             return
         }
-        let members = all.filter { $0.name == call.arguments["node"] ?? $0.name }
-        if let name = call.arguments["node"], members.isEmpty {
+        let members = all.filter { $0.name == call.arguments[.node] ?? $0.name }
+        if let name = call.arguments[.node], members.isEmpty {
             return call.fail(.refused, notAMember(name, of: all.map(\.name)))
         }
         let depth: Depth =
-            call.arguments["now"] != nil ? .thorough : call.arguments["round"] != nil ? .round : .known
+            call.arguments[.now] != nil ? .thorough : call.arguments[.round] != nil ? .round : .known
         collect(from: members, depth) { call.reply($0) }
     }
 

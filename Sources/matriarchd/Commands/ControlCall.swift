@@ -4,7 +4,7 @@ import Supervision
 /// One request on the control socket, with the way back to its client.
 struct ControlCall {
     let command: CommandID
-    let arguments: [String: String]
+    let arguments: Arguments
     let asker: ControlCredentials
     /// Hands a command to the node.
     let request: NodeRequest

@@ -45,7 +45,7 @@ final class ControlHandler: ControlServerDelegate {
     ]
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
+        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
@@ -60,21 +60,21 @@ final class ControlHandler: ControlServerDelegate {
         case .doctor: doctor(call)
         case .memberList: members(call)
         case .events: events(call)
-        case .failover where arguments["at"] != nil: schedule.addSwitchover()
-        case .failover where arguments["abort"] != nil: schedule.abortSwitchover()
-        case .failover where arguments["force"] != nil: forceFailover(call)
+        case .failover where arguments[.at] != nil: schedule.addSwitchover()
+        case .failover where arguments[.abort] != nil: schedule.abortSwitchover()
+        case .failover where arguments[.force] != nil: forceFailover(call)
         case .failover, .regionMove: failover(call)
         case .quorumForce: forceQuorum(call)
-        case .memberPreview: preview(call, of: arguments["command"])
-        case .memberRemove where arguments["dry-run"] != nil,
-            .memberDemoteVoter where arguments["dry-run"] != nil:
+        case .memberPreview: preview(call, of: arguments[.command])
+        case .memberRemove where arguments[.dryRun] != nil,
+            .memberDemoteVoter where arguments[.dryRun] != nil:
             preview(call, of: entry.name)
         case .memberRemove: call.submit(.removeMember(member(in: arguments)))
         case .memberPromoteVoter: call.submit(.promoteVoter(member(in: arguments)))
         case .memberDemoteVoter: call.submit(.demoteVoter(member(in: arguments)))
         case .reinit: call.submit(.reinitialize(member(in: arguments)))
-        case .restart where arguments["abort"] != nil: schedule.abortRestart()
-        case .restart where arguments["at"] != nil: schedule.addRestart()
+        case .restart where arguments[.abort] != nil: schedule.abortRestart()
+        case .restart where arguments[.at] != nil: schedule.addRestart()
         case .restart: call.submit(.restartPostgres(member(in: arguments)))
         case .pause: pause(call)
         case .resume: call.submit(.resume)
@@ -90,12 +90,12 @@ final class ControlHandler: ControlServerDelegate {
         case .backupVerify: helpers.verifier.take(call)
         case .restore: helpers.restorer.take(call)
         case .upgrade: helpers.upgrade.take(call)
-        case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments["dry-run"] != nil)))
+        case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments[.dryRun] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
         case .upgradeRollback: helpers.rollback.take(call)
         case .clusterPromote:
             call.submit(
-                .promoteCluster(dryRun: arguments["dry-run"] != nil, force: arguments["force"] != nil))
+                .promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
@@ -110,7 +110,7 @@ final class ControlHandler: ControlServerDelegate {
 
     /// The command line begins with a dry run, and waits for an agent that is about to exit.
     private func release(_ call: ControlCall) {
-        let isDryRun = call.arguments["dry-run"] != nil
+        let isDryRun = call.arguments[.dryRun] != nil
         call.request(.release(dryRun: isDryRun)) {
             isDryRun && $0.reasonCode == .released ? call.fail(.unreachable, $0.reason) : call.conclude($0)
         }
@@ -137,7 +137,7 @@ final class ControlHandler: ControlServerDelegate {
 
     private func explain(_ call: ControlCall) {
         let told = node.explanation()
-        guard let member = call.arguments["node"] else { return call.reply(told) }
+        guard let member = call.arguments[.node] else { return call.reply(told) }
         let part = told.about(member)
         if part.members.isEmpty {
             return call.fail(.refused, notAMember(member, of: told.members.map(\.name)))
@@ -173,9 +173,9 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func events(_ call: ControlCall) {
-        let member = call.arguments["node"]
-        let follow = call.arguments["follow"] != nil
-        let sinceText = call.arguments["since"] ?? "0"
+        let member = call.arguments[.node]
+        let follow = call.arguments[.follow] != nil
+        let sinceText = call.arguments[.since] ?? "0"
         guard let since = ControlHandler.beginning(sinceText) else {
             let right = "a duration such as 2h, at most \(Quantity.text(Quantity.longest))"
             let other = "a time in UTC such as 2026-11-21T02:00"
@@ -261,9 +261,9 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func failover(_ call: ControlCall) {
-        let target = call.arguments["to"].map { MemberID($0) }
+        let target = call.arguments[.to].map { MemberID($0) }
         let command = Command.switchover(
-            target: target, region: call.arguments["region"], dryRun: call.arguments["dry-run"] != nil,
+            target: target, region: call.arguments[.region], dryRun: call.arguments[.dryRun] != nil,
             reason: "command")
         switching.insert(call.id)
         helpers.inquiries.unlogged { [self] warnings in
@@ -271,7 +271,7 @@ final class ControlHandler: ControlServerDelegate {
                 switching.remove(call.id)
                 var answer = answer
                 if answer.target != nil { answer.content += warnings.map(AnswerLine.warning) }
-                guard answer.target != nil, call.arguments["dry-run"] != nil else {
+                guard answer.target != nil, call.arguments[.dryRun] != nil else {
                     return call.conclude(answer)
                 }
                 helpers.sessionOrders.forecast { lines in
@@ -279,7 +279,7 @@ final class ControlHandler: ControlServerDelegate {
                     call.conclude(answer)
                 }
             }
-            wish.mayWait = call.arguments["dry-run"] == nil && call.arguments["no-wait"] == nil
+            wish.mayWait = call.arguments[.dryRun] == nil && call.arguments[.noWait] == nil
             wish.progress = { call.tell("INFO: " + $0) }
             wish.isWanted = { [self] in switching.contains(call.id) }
             helpers.switchovers.submit(wish)
@@ -288,23 +288,23 @@ final class ControlHandler: ControlServerDelegate {
 
     private func forceFailover(_ call: ControlCall) {
         // `Conversation.permissionProbe` relies on this refusal, which never reaches the node.
-        if let region = call.arguments["region"] {
+        if let region = call.arguments[.region] {
             return call.fail(
                 .refused,
                 "--force promotes only in the primary region; if that is lost: matriarch quorum force "
                     + "--region \(region)")
         }
-        call.submit(.forceFailover(target: call.arguments["to"].map { MemberID($0) }, consent(call)))
+        call.submit(.forceFailover(target: call.arguments[.to].map { MemberID($0) }, consent(call)))
     }
 
     private func forceQuorum(_ call: ControlCall) {
-        let missing = call.arguments["without"]?.split(separator: ",").map { MemberID(String($0)) }
-        call.submit(.forceQuorum(region: call.arguments["region"], missing: missing, consent(call)))
+        let missing = call.arguments[.without]?.split(separator: ",").map { MemberID(String($0)) }
+        call.submit(.forceQuorum(region: call.arguments[.region], missing: missing, consent(call)))
     }
 
     /// The operator's consent to a loss; nil for a dry run.
     private func consent(_ call: ControlCall) -> Consent? {
-        guard call.arguments["dry-run"] == nil else { return nil }
+        guard call.arguments[.dryRun] == nil else { return nil }
         // Only root and the agent's own user get this far.
         let account = call.asker.uid == 0 ? "root" : ownUser
         return Consent(by: "\(account) on \(node.configuration.nodeName)", at: WallClock.now().seconds)
@@ -312,7 +312,7 @@ final class ControlHandler: ControlServerDelegate {
 
     private func pause(_ call: ControlCall) {
         var length: Duration?
-        if let text = call.arguments["for"] {
+        if let text = call.arguments[.for] {
             guard let read = Quantity.parsed(text), read >= .seconds(1) else {
                 let right = "a duration such as 1h, from 1s to \(Quantity.text(Quantity.longest))"
                 return call.fail(.usage, "--for \(text): must be \(right)")
@@ -337,7 +337,7 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     /// The member that a command names; this node when it names none.
-    private func member(in arguments: [String: String]) -> MemberID {
-        MemberID(arguments["node"] ?? node.configuration.nodeName)
+    private func member(in arguments: Arguments) -> MemberID {
+        MemberID(arguments[.node] ?? node.configuration.nodeName)
     }
 }

@@ -20,7 +20,7 @@ final class RotationHandler {
     }
 
     /// A dry run changes nothing, and tells what this node's files hold.
-    private func isQuestion(_ call: ControlCall) -> Bool { call.arguments["dry-run"] != nil }
+    private func isQuestion(_ call: ControlCall) -> Bool { call.arguments[.dryRun] != nil }
 
     private func rotateSecret(_ call: ControlCall, _ document: ClusterDocument) {
         let configuration = node.configuration
@@ -28,8 +28,8 @@ final class RotationHandler {
             return call.fail(.refused, Self.derivedAuthority)
         }
         if isQuestion(call) { return call.reply(secrets?.progress ?? RotationProgress(isStored: true)) }
-        guard let key = call.arguments["key"], ClusterSecret(hexadecimal: key) != nil,
-            let new = call.arguments["secret"].flatMap({ ClusterSecret(hexadecimal: $0) })
+        guard let key = call.arguments[.key], ClusterSecret(hexadecimal: key) != nil,
+            let new = call.arguments[.secret].flatMap({ ClusterSecret(hexadecimal: $0) })
         else { return call.fail(.usage, "the request must have a key and a secret of 64 hexadecimal digits") }
         if document.security?.keys.former.contains(key) == true {
             return call.fail(.refused, "a later `matriarch secret rotate` has replaced this rotation")
@@ -51,13 +51,13 @@ final class RotationHandler {
         + "set tls=on` protect replication"
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
-        guard let role = call.arguments["role"].flatMap(RotatedRole.init) else {
-            return call.fail(.usage, RotatedRole.refusal(to: call.arguments["role"] ?? ""))
+        guard let role = call.arguments[.role].flatMap(RotatedRole.init) else {
+            return call.fail(.usage, RotatedRole.refusal(to: call.arguments[.role] ?? ""))
         }
         if isQuestion(call) {
             return call.reply(passwords?.progress(of: role) ?? RotationProgress(isStored: false))
         }
-        let password = call.arguments["password"] ?? ""
+        let password = call.arguments[.password] ?? ""
         if let problem = PasswordText.problem(with: password) {
             return call.fail(.usage, "the password \(problem)")
         }

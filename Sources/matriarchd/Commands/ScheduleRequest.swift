@@ -11,30 +11,30 @@ struct ScheduleRequest {
     let call: ControlCall
     let node: any NodeView
 
-    private var arguments: [String: String] { call.arguments }
+    private var arguments: Arguments { call.arguments }
     private var scheduled: [ScheduledCommand] { node.document?.scheduled ?? [] }
 
     func addSwitchover() {
-        if let flag = ["abort", "force", "dry-run"].first(where: { arguments[$0] != nil }) {
+        if let flag = [Flag.abort, .force, .dryRun].first(where: { arguments[$0] != nil }) {
             return call.fail(.usage, "--at and --\(flag) exclude each other")
         }
-        let target = arguments["to"].map { MemberID($0) }
+        let target = arguments[.to].map { MemberID($0) }
         if let document = node.document, let member = target.flatMap(document.member),
-            member.region != arguments["region"] ?? document.primaryRegion
+            member.region != arguments[.region] ?? document.primaryRegion
         {
             return call.fail(
                 .refused, "\(member.id) is in region \(member.region): give --region \(member.region)")
         }
-        add(.switchover, member: target, region: arguments["region"])
+        add(.switchover, member: target, region: arguments[.region])
     }
 
     func addRestart() {
-        let member = MemberID(arguments["node"] ?? node.configuration.nodeName)
-        add(.restart, member: arguments["rolling"] == nil ? member : nil, region: nil)
+        let member = MemberID(arguments[.node] ?? node.configuration.nodeName)
+        add(.restart, member: arguments[.rolling] == nil ? member : nil, region: nil)
     }
 
     private func add(_ kind: ScheduledCommand.Kind, member: MemberID?, region: String?) {
-        guard let at = arguments["at"].flatMap({ Int64($0) }), (0...Self.latest).contains(at) else {
+        guard let at = arguments[.at].flatMap({ Int64($0) }), (0...Self.latest).contains(at) else {
             return call.fail(.usage, "--at: the agent takes a time in seconds since 1970")
         }
         let command = ScheduledCommand(kind, at: at, member: member, region: region)
@@ -55,14 +55,14 @@ struct ScheduleRequest {
         guard node.status().switchoverTo == nil, scheduled.contains(where: { $0.kind == .switchover }) else {
             return call.submit(.callOff)
         }
-        if arguments["dry-run"] != nil {
+        if arguments[.dryRun] != nil {
             return call.fail(.usage, "--abort and --dry-run exclude each other")
         }
         call.submit(.schedule(change: .abort(kind: .switchover, member: nil)))
     }
 
     func abortRestart() {
-        if arguments["rolling"] != nil,
+        if arguments[.rolling] != nil,
             let other = scheduled.first(where: { $0.kind == .restart && $0.member != nil })
         {
             return call.fail(
@@ -70,6 +70,6 @@ struct ScheduleRequest {
                 "a \(other.text) is scheduled: `matriarch restart --abort` cancels all restarts, and with "
                     + "NODE that member's")
         }
-        call.submit(.schedule(change: .abort(kind: .restart, member: arguments["node"].map { MemberID($0) })))
+        call.submit(.schedule(change: .abort(kind: .restart, member: arguments[.node].map { MemberID($0) })))
     }
 }

@@ -57,7 +57,7 @@ final class PeerQuestions {
         _ server: @escaping (Question, _ reply: @escaping (Answer) -> Void) -> Void
     ) {
         let remote: Server<String, String> = { payload, reply in
-            guard let question = request.question(in: payload) else { return }
+            guard let question = request.question(payload) else { return }
             server(question) { answer in
                 do { reply(try JSON.text(of: answer)) } catch {
                     Log.error("the answer to the question '\(request.name)' can't be encoded: \(error)")

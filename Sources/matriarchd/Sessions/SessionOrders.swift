@@ -30,14 +30,11 @@ final class SessionOrders: @unchecked Sendable {
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         (self.node, self.loop, self.peers) = (node, loop, peers)
-        peers.serve(PeerRequests.keptSessions) { text, reply in
-            guard let order = SessionOrder(text) else { return }
+        peers.serve(PeerRequests.keptSessions) { order, reply in
             let deadline = BootClock.now() + order.timeout + Self.margin / 2
             guard let call = ProxyCall(in: node.configuration.runtimeDirectory, on: loop, until: deadline)
-            else {
-                return reply(SessionTally().text)
-            }
-            call.give(order) { reply($0?.text) }
+            else { return reply(SessionTally()) }
+            call.give(order) { reply($0) }
         }
     }
 
@@ -67,11 +64,10 @@ final class SessionOrders: @unchecked Sendable {
     ) {
         let epoch = node.document?.currentLineage?.epoch ?? 0
         let order = SessionOrder(epoch: epoch, step, timeout: timeout)
-        peers.askAll(members, PeerRequests.keptSessions, order.text, within: timeout + Self.margin) {
-            answers in
+        peers.askAll(members, PeerRequests.keptSessions, order, within: timeout + Self.margin) { answers in
             var (sum, answered) = (SessionTally(), [MemberID]())
             for answer in answers.all {
-                guard let tally = answer.value.flatMap(SessionTally.init) else { continue }
+                guard let tally = answer.value else { continue }
                 sum.add(tally)
                 answered.append(answer.member)
             }

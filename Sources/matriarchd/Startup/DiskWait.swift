@@ -107,7 +107,7 @@ final class DiskWait: ControlServerDelegate {
     }
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String], by: ControlCredentials
+        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: { _, _ in }, id: id, server: control)

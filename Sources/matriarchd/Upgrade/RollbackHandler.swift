@@ -28,7 +28,7 @@ final class RollbackHandler {
                 if let why = trial.obstacle {
                     return call.fail(.tryAgain, "\(reserve) could not try its start: \(why)")
                 }
-                if call.arguments["dry-run"] != nil { return call.conclude(plan) }
+                if call.arguments[.dryRun] != nil { return call.conclude(plan) }
                 request(dryRun: false, for: call, call.conclude)
             }
         }

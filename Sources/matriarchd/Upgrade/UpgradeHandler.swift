@@ -41,9 +41,9 @@ final class UpgradeHandler {
     }
 
     func take(_ call: ControlCall) {
-        let (majors, programs) = (UpgradeCheck.majors, call.arguments["bin-directory"])
+        let (majors, programs) = (UpgradeCheck.majors, call.arguments[.binDirectory])
         let newest = node.configuration.allowNewerPostgres == .on ? 99 : majors.upperBound
-        guard let major = call.arguments["to"].flatMap({ Int($0) }), majors.lowerBound...newest ~= major
+        guard let major = call.arguments[.to].flatMap({ Int($0) }), majors.lowerBound...newest ~= major
         else {
             return call.fail(
                 .usage,
@@ -53,9 +53,9 @@ final class UpgradeHandler {
         guard programs?.hasPrefix("/") ?? true else {
             return call.fail(.usage, "--bin-directory must be an absolute path")
         }
-        guard call.arguments["dry-run"] != nil else {
+        guard call.arguments[.dryRun] != nil else {
             // The command line asks for the plan, and then again with `yes`.
-            let isPlan = call.arguments["yes"] == nil
+            let isPlan = call.arguments[.yes] == nil
             return call.submit(
                 .upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
