@@ -25,6 +25,8 @@ public struct Setting: Sendable {
     public let key: String
     public let section: Section
     public let change: Change
+    /// Of a shared setting: the first release that knows it. An earlier leader would accept it and drop it.
+    public let since: String?
     /// What is allowed, in words.
     public let allowed: String
     /// One paragraph for people.
@@ -44,12 +46,12 @@ public struct Setting: Sendable {
     init<Value>(
         _ key: String, _ field: any WritableKeyPath<Configuration, Value> & Sendable,
         _ kind: SettingKind<Value>,
-        in section: Section, change: Change, default words: String? = nil, example: String? = nil,
-        defaultVariables variables: [String] = [], help: String
+        in section: Section, change: Change, since: String? = nil, default words: String? = nil,
+        example: String? = nil, defaultVariables variables: [String] = [], help: String
     ) {
         self.key = key
         self.section = section
-        self.change = change
+        (self.change, self.since) = (change, since)
         self.help = help
         self.example = example
         allowed = kind.allowed

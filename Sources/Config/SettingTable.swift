@@ -99,7 +99,7 @@ extension Setting {
                 until it is set.
                 """),
         Setting(
-            "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared,
+            "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
             help: """
                 'keep': a session on proxy_port goes on after a planned change of the primary, with its \
                 settings and prepared statements. For that the proxy ends TLS. It applies to sessions that \

@@ -28,8 +28,8 @@ import Testing
         let document = ClusterDocument(
             clusterID: "main-1", clusterName: "main", members: [home, settings.member],
             voters: Voters([home.id]), primaryRegion: "scl", lease: settings.lease,
-            maximumLagOnFailover: settings.maximumLagOnFailover, credentials: settings.credentials,
-            synchronousMode: settings.synchronousMode)
+            maximumLagOnFailover: 0, credentials: settings.credentials,
+            synchronousMode: .automatic)
         var differences = LocalDifferences(configuration, settings.credentials)
         return differences.news(document).map(\.text)
     }

@@ -89,8 +89,8 @@ import Testing
         var document = ClusterDocument(
             clusterID: "main-1", clusterName: "main", members: [settings.member],
             voters: Voters([settings.member.id]), primaryRegion: configuration.region, lease: settings.lease,
-            maximumLagOnFailover: settings.maximumLagOnFailover, credentials: settings.credentials,
-            synchronousMode: settings.synchronousMode)
+            maximumLagOnFailover: 0, credentials: settings.credentials,
+            synchronousMode: .automatic)
         (document.credentials.operatorPassword, document.credentials.replicationPassword) = ("3", "4")
         func reports(isMarked: Bool) -> Int {
             var differences = LocalDifferences(

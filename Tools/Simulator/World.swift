@@ -110,10 +110,10 @@ final class World {
             agentVersion: "simulated")
         settings.source = options.hasSource ? Machine.sourceLogin : nil
         settings.deadMemberRemoval = options.deadMemberRemoval
-        (settings.freshKey, settings.wantsTLS) = ("key of \(id)", options.beginsWithTLS)
+        (settings.freshKey, settings.initial.tls) = ("key of \(id)", options.beginsWithTLS)
         settings.drainTimeout = .milliseconds(300)
         settings.hangFailover = options.hangFailover
-        settings.synchronousMode = options.synchronousMode
+        settings.initial.mode = options.synchronousMode
         settings.syncDrop = options.syncDrop
         settings.cascadesByRegion = options.hasRelays
         settings.synchronousRegions = options.countsFarCopies ? ["north"] : []

@@ -6,8 +6,8 @@ public import Supervision
 /// exhaustive, so the compiler lists what a new setting needs. Its syntax and its text come from its entry
 /// in `Setting.all`.
 extension SharedSetting {
-    /// Puts the configuration's value into a request of `matriarch config set` or `reset`.
-    func read(from configuration: Configuration, into change: inout SettingsChange) {
+    /// Puts the configuration's value into a change: that of `matriarch config`, or a new cluster's first.
+    public func read(from configuration: Configuration, into change: inout SettingsChange) {
         switch self {
         case .leaseDuration: change.leaseMilliseconds = configuration.leaseDuration.milliseconds
         case .synchronousMode: change.mode = configuration.synchronousMode.durability
@@ -17,20 +17,6 @@ extension SharedSetting {
         case .tuning: change.tuning = configuration.tuning == .auto
         case .proxySessions: change.keepsSessions = configuration.proxySessions == .keep
         case .diskReadOnlyAt: change.diskReadOnlyAt = configuration.diskReadOnlyAt ?? 0
-        }
-    }
-
-    /// Sets the value that a cluster starts with if this node bootstraps it.
-    public func read(from configuration: Configuration, into settings: inout NodeSettings) {
-        switch self {
-        case .leaseDuration: settings.lease = configuration.leaseDuration
-        case .synchronousMode: settings.synchronousMode = configuration.synchronousMode.durability
-        case .maximumLagOnFailover: settings.maximumLagOnFailover = configuration.maximumLagOnFailover
-        case .tls: settings.wantsTLS = configuration.tls == .on
-        case .tlsNames: settings.tlsNames = configuration.tlsNames
-        case .tuning: settings.wantsTuning = configuration.tuning == .auto
-        case .proxySessions: settings.keepsSessions = configuration.proxySessions == .keep
-        case .diskReadOnlyAt: settings.diskReadOnlyAt = configuration.diskReadOnlyAt
         }
     }
 

@@ -62,15 +62,6 @@ extension Node {
     /// Long enough for slower founders to be heard, so that all nodes count the same founders.
     private var settlingTime: Duration { settings.seeds.isEmpty ? .zero : .seconds(1) }
 
-    private var firstSecurity: Security {
-        var security = Security(key: settings.freshKey)
-        (security.wantsTLS, security.tls) = (settings.wantsTLS, settings.wantsTLS ? .required : .off)
-        (security.tlsNames, security.isolatesApplications) = (settings.tlsNames, true)
-        security.isTLSByDefault = settings.isTLSByDefault
-        security.access = settings.adoptedAccess
-        return security
-    }
-
     private mutating func propose(_ founders: [Member]) {
         let members = founders.sorted { $0.id < $1.id }
         // An even set of voters tolerates no more failures than the next smaller odd set, and has one more
@@ -80,13 +71,17 @@ extension Node {
             clusterID: settings.clusterName + "-" + instance, clusterName: settings.clusterName,
             members: members, voters: Voters(voters.map(\.id)),
             primaryRegion: settings.primaryRegion, lease: settings.lease,
-            maximumLagOnFailover: settings.maximumLagOnFailover, credentials: settings.credentials,
-            synchronousMode: settings.synchronousMode)
+            maximumLagOnFailover: settings.initial.maximumLagOnFailover ?? 0,
+            credentials: settings.credentials,
+            synchronousMode: settings.initial.mode ?? .off)
         // With a founder of release 0.2 the cluster begins as one of that release.
         if founders.allSatisfy({ $0.id == me || bootstrap.knowsSecurity($0.id) }) {
-            (document.security, document.hasPeerOperator) = (firstSecurity, true)
-            (document.isTuned, document.diskReadOnlyAt) = (settings.wantsTuning, settings.diskReadOnlyAt)
-            document.keepsSessions = settings.keepsSessions
+            document = document.changing(settings.initial, by: settings)
+            // No member has anything else in force, so there are no stages to go through.
+            var security = document.security ?? Security(key: settings.freshKey)
+            (security.revision, security.tls) = (1, security.wantsTLS ? .required : .off)
+            (security.access, security.isolatesApplications) = (settings.adoptedAccess, true)
+            (document.security, document.hasPeerOperator) = (security, true)
         }
         if let login = settings.source {
             document.source = StandbySource(login: login)

@@ -10,7 +10,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var wantedRegion: String?
     public var lease: Duration
     public var heartbeat: Duration?
-    public var maximumLagOnFailover: UInt64
+    /// The shared settings of a cluster that this node bootstraps. Afterwards the document's apply.
+    public var initial = SettingsChange()
     public var coldStartWait: Duration
     public var stopTimeout: Duration
     /// How long a switchover lets open sessions finish their work.
@@ -31,8 +32,6 @@ public struct NodeSettings: Hashable, Sendable {
     /// Used only to bootstrap a cluster. Afterwards the document's credentials apply.
     public var credentials: Credentials
     public var agentVersion: String
-    /// Used only to bootstrap a cluster. Afterwards the document's mode applies.
-    public var synchronousMode = Durability.Mode.off
     /// How long the primary waits for silent synchronous standbys before it goes on without them.
     public var syncDrop = Duration.seconds(3)
     /// Regions besides the primary's whose standbys may be synchronous too.
@@ -47,13 +46,6 @@ public struct NodeSettings: Hashable, Sendable {
     public var replayDelay: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
-    /// Used only to bootstrap a cluster, like the next five.
-    public var wantsTLS = false
-    public var isTLSByDefault = false
-    public var tlsNames: [String] = []
-    public var wantsTuning = false
-    public var diskReadOnlyAt: Int?
-    public var keepsSessions = false
     /// A cluster that this node bootstraps follows it, and a standby cluster that it leads takes it over.
     public var source: SourceLogin?
     /// The operator's password in `credentials` is not a random one.
@@ -74,7 +66,7 @@ public struct NodeSettings: Hashable, Sendable {
         self.primaryRegion = primaryRegion
         self.lease = lease
         self.heartbeat = heartbeat
-        self.maximumLagOnFailover = maximumLagOnFailover
+        initial.maximumLagOnFailover = maximumLagOnFailover
         self.coldStartWait = coldStartWait
         self.stopTimeout = stopTimeout
         self.credentials = credentials

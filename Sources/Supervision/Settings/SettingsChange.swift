@@ -142,7 +142,7 @@ extension Node {
 }
 
 extension ClusterDocument {
-    fileprivate func changing(_ change: SettingsChange, by leader: NodeSettings) -> ClusterDocument {
+    func changing(_ change: SettingsChange, by leader: NodeSettings) -> ClusterDocument {
         var next = self
         for setting in SharedSetting.allCases { setting.apply(change, to: &next, by: leader) }
         let gone = Set(change.reset + change.set.map(\.name))

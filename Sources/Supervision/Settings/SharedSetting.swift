@@ -14,7 +14,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     /// The name in the configuration file and in `matriarch config`.
     public var key: String { rawValue }
 
-    func isChanged(by change: SettingsChange) -> Bool {
+    public func isChanged(by change: SettingsChange) -> Bool {
         switch self {
         case .leaseDuration: change.leaseMilliseconds != nil
         case .synchronousMode: change.mode != nil

@@ -107,9 +107,8 @@ final class AccessHandler {
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }
         // Such a member would refuse all clients, and one that is away can't say so.
-        if wanted.namesHosts, let old = node.status().members.first(where: \.predatesRelease04) {
-            let reason = "\(old.name) has matriarchd \(old.agentVersion ?? ""), which knows no host names"
-            return call.fail(.refused, "\(reason) in rules: first bring all members to \(Release.version)")
+        if wanted.namesHosts, let refusal = node.status().refusal(of: "host names in rules", before: "0.4") {
+            return call.fail(.refused, refusal)
         }
         testEverywhere(wanted) { trials in
             var outcome = Self.outcome(of: trials, proposal)

@@ -21,7 +21,7 @@ struct AccessSteps {
     func take(_ done: @escaping (CommandAnswer) -> Void) {
         let status = node.status()
         let leader = status.members.first { $0.name == status.leader }
-        guard leader?.agentVersion?.hasPrefix("0.3.") == true, changesPath else {
+        guard leader?.predates("0.4") == true, changesPath else {
             return request(.secure(.access(wanted)), done)
         }
         let between = AccessPolicy.aliased(needsAliases ? present : wanted)

@@ -59,7 +59,7 @@ final class ChecksHandler {
         from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
     ) {
         if members.isEmpty { return done(node.checkList()) }
-        let asked = members.filter { $0.name == node.me.name || $0.reachable && !$0.predatesRelease04 }
+        let asked = members.filter { $0.name == node.me.name || $0.reachable && !$0.predates("0.4") }
         let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
         peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
             answers in
@@ -83,7 +83,7 @@ final class ChecksHandler {
     /// What the status says of a member that has given no list.
     private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
-        guard member.predatesRelease04 else {
+        guard member.predates("0.4") else {
             let fault = ReadinessFault(
                 .agent, "the agent on \(member.name) gave no answer that can be read",
                 remedy: "on \(member.name): `matriarch checks \(member.name)`")
@@ -97,9 +97,4 @@ final class ChecksHandler {
             )
         }
     }
-}
-
-extension StatusReport.Line {
-    /// Such an agent ignores the question for its checks, and knows no host names in access rules.
-    var predatesRelease04: Bool { ["0.2.", "0.3."].contains { agentVersion?.hasPrefix($0) == true } }
 }

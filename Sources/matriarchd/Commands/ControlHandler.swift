@@ -326,12 +326,6 @@ final class ControlHandler: ControlServerDelegate {
     private func configure(_ call: ControlCall) {
         do throws(SettingsRefusal) {
             let change = try SettingsChange(call.arguments)
-            // A leader of that release would accept the change and drop it.
-            if change.keepsSessions != nil, let old = node.status().members.first(where: \.predatesRelease04)
-            {
-                let reason = "\(old.name) has matriarchd \(old.agentVersion ?? ""), which keeps no sessions"
-                return call.fail(.refused, "\(reason): first bring all members to \(Release.version)")
-            }
             helpers.settings.change(change, call.conclude)
         } catch { call.fail(.usage, error.description) }
     }

@@ -117,6 +117,11 @@ final class SettingsHandler {
         if node.document?.backup != nil, let reason = SettingsHandler.backupRefusal(to: change) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
+        for setting in Setting.shared
+        where SharedSetting(rawValue: setting.key)?.isChanged(by: change) == true {
+            let refusal = setting.since.flatMap { node.status().refusal(of: setting.key, before: $0) }
+            if let refusal { return done(CommandAnswer(verdict: .refused, reason: refusal)) }
+        }
         let proposal = SettingsProposal(change, security: node.document?.security)
         peers.askAll([node.me] + peers.others, PeerRequests.trial, proposal, within: Self.timeout) { [self] in
             // A witness has no Postgres to test with. This member's own refusal is reported first.

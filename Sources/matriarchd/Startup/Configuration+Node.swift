@@ -19,10 +19,10 @@ extension Configuration {
             agentVersion: Release.version)
         (settings.leastLease, settings.replayDelay) = (leastLease, replayDelay)
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
-        (settings.freshKey, settings.isTLSByDefault) = (SecureRandom.key(), !isSet("tls"))
-        for setting in SharedSetting.allCases { setting.read(from: self, into: &settings) }
+        settings.freshKey = SecureRandom.key()
+        for setting in SharedSetting.allCases { setting.read(from: self, into: &settings.initial) }
         // Data that moves in runs with the settings that it had.
-        if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.wantsTuning = false }
+        if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.initial.tuning = false }
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
             throw StartError("the access rules of the adopted data can't be used: \(error)")
         }

@@ -163,7 +163,7 @@ extension Service {
         throws(PreflightFailure)
     {
         do { try instance.checkWaitingCommits() } catch {
-            let isNamed = settings.synchronousMode == .quorum || settings.synchronousMode == .quorumStrict
+            let isNamed = settings.initial.mode == .quorum || settings.initial.mode == .quorumStrict
             if isNamed, !isMember, settings.bootstrapExpect != nil { throw error }
             Log.warning("this node does not lead in a quorum mode: \(error)")
             settings.unfitForQuorum = "\(error): install that and restart matriarchd"

@@ -51,7 +51,8 @@ extension RealPostgres {
                 #expect(try proxy.value("select pg_is_in_recovery()", at: proxy.entrance) == "f")
                 #expect(try cluster.until(cluster.isWhole).member(proxy.name)?.voter == false)
                 let refusal = try proxy.command("config", "set", "proxy_sessions=keep")
-                #expect(refusal.status == 1 && refusal.error.contains("keeps no sessions"), "\(refusal)")
+                #expect(
+                    refusal.status == 1 && refusal.error.contains("knows no proxy_sessions"), "\(refusal)")
             }
         }
 
