@@ -57,7 +57,6 @@ public struct BackupRun: Sendable {
 
     /// The agent needs a moment to bring a new policy into force.
     private static let settlingTime = Duration.seconds(30)
-    private static let checkpointTimeout = Duration.seconds(600)
 
     public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryRank = .first) {
         (self.policy, self.instance, self.rank) = (policy, instance, rank)
@@ -70,7 +69,7 @@ public struct BackupRun: Sendable {
         _ kind: BackupCatalog.Kind, isWanted: () -> Bool, onProgress: @escaping (BackupProgress) -> Void
     ) throws(BackupError) -> String {
         try awaitArchiving(by: tool, isWanted: isWanted)
-        try recordTimeline()
+        try recordTimeline(isWanted)
         var progress = BackupProgress(.starting)
         // The standard output has a line for each file, so errors are taken from the other one.
         let arguments = ["--type=\(kind.rawValue)", "--log-level-console=detail", "--log-level-stderr=error"]
@@ -103,16 +102,15 @@ public struct BackupRun: Sendable {
     }
 
     /// pgBackRest refuses a server whose last checkpoint is older than its promotion.
-    private func recordTimeline() throws(BackupError) {
+    private func recordTimeline(_ isWanted: () -> Bool) throws(BackupError) {
         let isRecorded = """
             select lpad(to_hex(timeline_id), 8, '0') = lower(left(pg_walfile_name(pg_current_wal_lsn()), 8))
             from pg_control_checkpoint()
             """
         do {
-            let deadline = Deadline.after(Self.checkpointTimeout)
             let session = try instance.openSession(until: Deadline.after(.seconds(10)))
-            if try session.query(isRecorded, until: deadline).value == "t" { return }
-            _ = try session.query("checkpoint", until: deadline)
+            if try session.query(isRecorded, until: .after(Self.settlingTime)).value == "t" { return }
+            try session.checkpoint(isWanted: isWanted)
         } catch { throw BackupError("Postgres has made no checkpoint since its promotion: \(error)") }
     }
 

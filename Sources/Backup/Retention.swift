@@ -1,23 +1,14 @@
-internal import FoundationEssentials
 internal import Postgres
 
 /// Decides which backups of a repository expire (docs/internals/backup.md: Expiry).
-struct Retention: Decodable {
-    private struct Backup: Decodable {
-        struct Times: Decodable { let start, stop: Int64 }
-        let type: BackupCatalog.Kind
-        let timestamp: Times
-        let error: Bool?
-    }
+struct Retention {
 
     /// Oldest first. pgBackRest counts those of all versions, also the ones that a catalog leaves out.
-    private let backup: [Backup]
+    private let backup: [StanzaInfo.Backup]
 
     /// Reads `pgbackrest info --output=json`.
     init(parsing json: String) throws(BackupError) {
-        do { backup = try JSONDecoder().decode([Self].self, from: Data(json.utf8)).flatMap(\.backup) } catch {
-            throw BackupError("the output of pgbackrest info can't be read: \(error)")
-        }
+        backup = try StanzaInfo.all(parsing: json).flatMap(\.backup)
     }
 
     var hasDamage: Bool { backup.contains { $0.error == true } }

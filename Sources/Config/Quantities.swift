@@ -41,7 +41,7 @@ public enum Quantity {
 
     public static func text(_ duration: Duration) -> String { text(duration.milliseconds, in: times) }
 
-    static func text(bytes: UInt64) -> String { text(Int64(clamping: bytes), in: sizes) }
+    public static func text(bytes: some BinaryInteger) -> String { text(Int64(clamping: bytes), in: sizes) }
 
     /// In the largest unit that leaves a whole number of at least `from`.
     private static func text(_ amount: Int64, in units: [Unit]) -> String {

@@ -20,8 +20,9 @@ public struct Timings: Hashable, Sendable {
     public let freezeTimeout: Duration
     /// In asynchronous mode: how long a new leader waits for members beyond the majority to freeze.
     public let freezeGrace: Duration
-    public let promoteTimeout: Duration
-    public let switchoverTimeout: Duration
+    public static let promoteTimeout = Duration.seconds(60)
+    /// Until a switchover holds clients. Its other timeouts derive from this one.
+    public static let switchoverTimeout = Duration.seconds(30)
 
     /// There must be at least this for the slowest round trip to a voter: less is eaten by a loaded machine.
     public static let leastRoundTrip = Duration.milliseconds(50)
@@ -36,8 +37,6 @@ public struct Timings: Hashable, Sendable {
         rankStep = lease.scaled(by: 0.04)
         freezeTimeout = .seconds(2)
         freezeGrace = .milliseconds(300)
-        promoteTimeout = .seconds(60)
-        switchoverTimeout = .seconds(30)
     }
 
     /// How long a promise must last to outlive a lease on a leader's clock, whichever of the two runs fast.

@@ -33,25 +33,4 @@ enum Figures {
         }
     }
 
-    /// For people who want to see how much, not how many: "28 kB", "1.7 MB".
-    static func rough(_ bytes: UInt64) -> String {
-        var value = Double(bytes)
-        var units = ["B", "kB", "MB", "GB", "TB"][...]
-        while value >= 1000, units.count > 1 {
-            value /= 1024
-            units.removeFirst()
-        }
-        return "\(fixed(value, value < 10 && units.count < 5 ? 1 : 0)) \(units.first ?? "")"
-    }
-
-    /// "860.8 MB".
-    static func size(_ bytes: UInt64) -> String {
-        var value = Double(bytes)
-        var units = ["B", "KB", "MB", "GB", "TB"][...]
-        while value >= 1024, units.count > 1 {
-            value /= 1024
-            units.removeFirst()
-        }
-        return "\(short(value)) \(units.first ?? "")"
-    }
 }

@@ -61,7 +61,7 @@ public enum MachineChecks {
     static func disk(_ space: Files.Space, _ directory: String) -> Finding {
         let part = Double(space.free) / Double(max(space.total, 1))
         let name = directory.hasSuffix("/") ? directory : directory + "/"
-        let text = "\(Figures.size(space.free)) (\(Figures.fixed(part * 100, 1))%) free space on \(name)"
+        let text = "\(space.free.byteSize) (\(Figures.fixed(part * 100, 1))%) free space on \(name)"
         return (part >= leastFree, text)
     }
 

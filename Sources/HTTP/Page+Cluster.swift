@@ -69,7 +69,7 @@ extension Page {
         case .witness: return "holds no data, and votes"
         case .proxy: return "leads clients to the cluster"
         case .replica where line.serving:
-            let behind = line.lagBytes.map { $0 == 0 ? "up to date" : "\(Figures.rough($0)) behind" }
+            let behind = line.lagBytes.map { $0 == 0 ? "up to date" : "\($0.byteSize) behind" }
             return "follows \(upstream(line) ?? "the primary"), \(behind ?? "lag not known")"
         case .replica: return "is not streaming"
         case .primary, .none: return line.state.rawValue

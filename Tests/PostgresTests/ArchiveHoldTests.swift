@@ -10,9 +10,7 @@ import Testing
     @Test(.requiresPostgres) func theHoldMovesOnlyForwardAndIsMadeAgainWhenItIsLost() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 func held(_ column: String = "restart_lsn") throws -> String? {
                     try b.sql(
                         "select \(column) from pg_replication_slots where slot_name = 'matriarch_archive'")

@@ -226,7 +226,7 @@ import Testing
         #expect(Facts.applicationName(shown) == "matriarch:pg1:2")
         #expect(
             TransferProgram.progress("23456/40960 kB (57%), 0/1 tablespace\n")?.description
-                == "22 of 40 MB copied")
+                == "22.9 MB of 40 MB copied")
         #expect(TransferProgram.progress("waiting for checkpoint") == nil)
     }
 }

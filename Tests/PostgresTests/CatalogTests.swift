@@ -213,6 +213,6 @@ struct MadeUpArchive {
         }
         #expect(told == ["starting 0", "copying 0", "copying 25", "finishing 100", "finishing 100"])
         #expect(progress.label == "20261226-231236F")
-        #expect([0, 1023, 1536, 22_992_568].map(BackupText.size) == ["0 B", "1023 B", "1.5 kB", "21.9 MB"])
+        #expect([0, 1023, 1536, 22_992_568].map(\.byteSize) == ["0 B", "1023 B", "1.5 kB", "21.9 MB"])
     }
 }

@@ -133,9 +133,7 @@ import Testing
     @Test(.requiresPostgres) func sessionsTellOfOtherMachinesAndSlotsGoWhenTheirStandbysHaveJoined() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try Self.expectObstacles(a)
                 for name in ["b", "backup", "mine", "vault", "repmgr_slot_2", "repmgr_slot_3"] {
                     for node in [a, b] {

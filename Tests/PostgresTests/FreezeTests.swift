@@ -12,9 +12,7 @@ import Testing
     @Test(.requiresPostgres) func afterAFreezeNothingIsReceivedAndTheFollowGoesOnWithoutARestart() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.write(1)
                 try b.catchUp(with: a)
                 let frozen = try b.perform(.freeze)
@@ -39,9 +37,7 @@ import Testing
     @Test(.requiresPostgres) func aPausedReplayDoesNotKeepTheReceiverAlive() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.sql("select pg_wal_replay_pause()")
                 try a.write(1)
                 try b.catchUp(with: a)
@@ -61,9 +57,7 @@ import Testing
     @Test(.requiresPostgres) func aConflictingQueryDoesNotKeepTheReceiverAlive() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.sql("alter system set max_standby_streaming_delay = -1")
                 try b.sql("select pg_reload_conf()")
                 try a.sql("create table t as select generate_series(1, 1000) i")
@@ -86,9 +80,7 @@ import Testing
     @Test(.requiresPostgres) func whoHoldsUpTheReplayOfARestartedStandbyIsEndedByAFreeze() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.sql("create table t as select generate_series(1, 1000) i")
                 _ = try waitFor("the table is there") { try? b.sql("select count(*) from t") }
                 // A start from here finds the table; the end of its rows waits until a reader has come in.
@@ -125,9 +117,7 @@ import Testing
     @Test(.requiresPostgres) func aRestartedStandbySettlesWhereItsLocalLogEnds() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.write(1)
                 try b.catchUp(with: a)
                 let before = try a.position
@@ -145,9 +135,7 @@ import Testing
     @Test(.requiresPostgres) func aRestartedStandbyTellsNoEndBeforeItsWholeBacklogIsReplayed() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.sql("select pg_wal_replay_pause()")
                 let rows = "select repeat('x', 200) from generate_series(1, 300000)"
                 try a.sql("create table backlog as \(rows)")
@@ -175,9 +163,7 @@ import Testing
     @Test(.requiresPostgres) func aCleanStopSettlesWhereTheStandbysDo() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.write(1)
                 let stopped = try a.perform(.stop(bound: .seconds(30)))
                 #expect(stopped.state == .stopped)
@@ -195,9 +181,7 @@ import Testing
     @Test(.requiresPostgres) func aRestoreCommandOfOnesOwnIsNeverRun() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let trace = b.directory.file("restored")
                 let command = "restore_command = 'touch \(trace); false'"
                 let file = b.postgres.data("postgresql.conf")
@@ -218,9 +202,7 @@ import Testing
     @Test(.requiresPostgres) func aReceiverThatIsStoppedHardIsKilled() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let receiver = try #require(try Postmaster.find(b.postgres)?.walReceivers().first)
                 try ProcessHandle(receiver)?.signal(SIGSTOP)
                 _ = b.attempt(.freeze)

@@ -8,9 +8,7 @@ struct FullStandbyTests {
     @Test(.requiresPostgres) func aDelayedStandbyThatHasStoppedKeepsItsData() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 var room = RoomPlan(
                     path: b.postgres.dataDirectory, isDataValid: false, checkpoints: false, onlyWriter: nil)
                 room.source = b.upstream(a, timeline: 1, valid: false)

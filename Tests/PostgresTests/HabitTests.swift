@@ -33,9 +33,7 @@ import Testing
     @Test(.requiresPostgres) func defaultsOfTheWholeServerReachNoQuestionOfTheAgent() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 for name in [
                     "default_transaction_isolation = 'serializable'", "track_activities = off",
                     "default_transaction_read_only = on",

@@ -35,9 +35,7 @@ extension Instance {
     @Test(.requiresPostgres) func aStandbyThatReadsAPieceWithoutRestTellsWhereItsLogEnds() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.catchUp(with: a)
                 let end = try a.position
                 try b.perform(.stop(bound: .seconds(20)))

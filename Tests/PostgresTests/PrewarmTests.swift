@@ -12,9 +12,7 @@ struct PrewarmTests {
     @Test(.requiresPostgres) func theTargetReadsWhatThePrimaryHasInItsBuffers() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let target = a.upstream(b, timeline: 1, valid: false)
                 let before = Prewarm(target, in: a.context).finish()
                 try a.sql("create table used \(Self.rows)")
@@ -42,9 +40,7 @@ struct PrewarmTests {
     @Test(.requiresPostgres) func aTargetThatHangsIsGivenUp() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let postmaster = try #require(Postmaster.find(b.postgres))
                 try postmaster.signal(SIGSTOP)
                 #expect(Prewarm(a.upstream(b, timeline: 1, valid: false), in: a.context).finish() == 0)

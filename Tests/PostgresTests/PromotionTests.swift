@@ -12,9 +12,7 @@ import Testing
     @Test(.requiresPostgres) func segmentsAreSparseOnlyWhileASwitchoverIsExpected() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 var segments = SparseSegments(b.postgres)
                 func expect(_ value: String) throws {
                     _ = try waitFor("it is \(value)") {
@@ -38,10 +36,7 @@ import Testing
     @Test(.requiresPostgres) func twoPromotionsNeverShareATimelineAndSiblingsFollowWithoutARestart() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b, c) = (try Instance("a"), try Instance("b"), try Instance("c"))
-                try a.found()
-                try b.join(a)
-                try c.join(a)
+                let (a, b, c) = try Instance.withTwoStandbys()
                 try a.write(1)
                 try b.catchUp(with: a)
                 try c.catchUp(with: a)
@@ -86,10 +81,7 @@ import Testing
     {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b, c) = (try Instance("a"), try Instance("b"), try Instance("c"))
-                try a.found()
-                try b.join(a)
-                try c.join(a)
+                let (a, b, c) = try Instance.withTwoStandbys()
                 try a.write(1)
                 let end = try #require(try a.perform(.stop(bound: .seconds(30))).settled)
                 try b.perform(.freeze)
@@ -129,9 +121,7 @@ import Testing
     @Test(.requiresPostgres) func whatWasFlushedToASparseSegmentIsThereAfterACrash() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.perform(.stop(bound: .seconds(30)))
                 try b.perform(.freeze)
                 _ = try b.awaitSettled()
@@ -163,9 +153,7 @@ import Testing
     @Test(.requiresPostgres) func whoeverDiesRightAfterItsPromotionStartsFrozenOnItsOwnNewTimeline() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.write(1)
                 try b.catchUp(with: a)
                 try a.kill()
@@ -191,9 +179,7 @@ import Testing
     @Test(.requiresPostgres) func aCrashInTheMiddleOfAPromotionLosesNothingOfTheOldTimeline() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.write(1)
                 try b.catchUp(with: a)
                 try a.kill()
@@ -215,10 +201,7 @@ import Testing
     @Test(.requiresPostgres) func aCrashWhileTheNewTimelineBeginsToComeInHidesNothingOfTheOld() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b, c) = (try Instance("a"), try Instance("b"), try Instance("c"))
-                try a.found()
-                try b.join(a)
-                try c.join(a)
+                let (a, b, c) = try Instance.withTwoStandbys()
                 try a.sql("create table filler as select repeat('x', 100) from generate_series(1, 5000)")
                 try a.sql("checkpoint")
                 for standby in [b, c] { try standby.catchUp(with: a) }
@@ -252,9 +235,7 @@ import Testing
     @Test(.requiresPostgres) func aConflictingQueryDoesNotHoldUpAPromotionAndItsBacklogIsReplayed() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.sql("alter system set max_standby_streaming_delay = -1")
                 try b.sql("select pg_reload_conf()")
                 try a.sql("create table t as select generate_series(1, 1000) i")
@@ -288,10 +269,7 @@ import Testing
     @Test(.requiresPostgres) func aConflictingQueryKeepsNobodyFromFollowingTheNextPrimary() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b, c) = (try Instance("a"), try Instance("b"), try Instance("c"))
-                try a.found()
-                try b.join(a)
-                try c.join(a)
+                let (a, b, c) = try Instance.withTwoStandbys()
                 try c.sql("alter system set max_standby_streaming_delay = -1")
                 try c.sql("select pg_reload_conf()")
                 try a.sql("create table t as select generate_series(1, 1000) i")
@@ -316,9 +294,7 @@ import Testing
     @Test(.requiresPostgres) func aPromotionByHandAcknowledgesNothingAndIsEndedByTheGuard() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try b.catchUp(with: a)
                 try a.kill()
                 let client = try b.openRemote("postgres", Instance.credentials.operatorPassword)
@@ -347,9 +323,7 @@ import Testing
     @Test(.requiresPostgres) func aPromotionNeedsAnArmedGuardAFrozenStandbyAndThePlaceholder() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let plan = PostgresOrder.promote(PromotionPlan(timeline: 2, skip: []))
                 #expect(b.attempt(plan).reason?.contains("not armed") == true)
                 try b.arm()

@@ -19,9 +19,12 @@ import Testing
         let entries = try backups.split(separator: " ").map { word in
             let time = try #require(Int(word.filter(\.isNumber))) * 86400
             return #"{"type": "\#(word.first == "f" ? "full" : "diff")", "error": \#(word.last == "!"), "#
+                + #""label": "", "database": {"id": 1}, "info": {"size": 0, "repository": {"delta": 0}}, "#
                 + #""timestamp": {"start": \#(time), "stop": \#(time)}}"#
         }
-        let retention = try Retention(parsing: #"[{"backup": [\#(entries.joined(separator: ","))]}]"#)
+        let rest = #""status": {"code": 0, "message": "ok"}, "db": [], "archive": []"#
+        let retention = try Retention(
+            parsing: #"[{\#(rest),"backup": [\#(entries.joined(separator: ","))]}]"#)
         #expect(retention.fullBackupsToKeep(days: 14, at: 100 * 86400) == count)
     }
 

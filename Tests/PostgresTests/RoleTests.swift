@@ -43,10 +43,7 @@ import Testing
     @Test(.requiresPostgres) func aSuccessorSetsThePasswordOnlyIfItsDataLacksIt() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b, c) = (try Instance("a"), try Instance("b"), try Instance("c"))
-                try a.found()
-                try b.join(a)
-                try c.join(a)
+                let (a, b, c) = try Instance.withTwoStandbys()
                 try c.perform(.freeze)
                 try a.perform(.configure(a.rotated(1, "rotated")))
                 try a.sql("alter role postgres password 'by hand'")
@@ -81,9 +78,7 @@ import Testing
     @Test(.requiresPostgres) func aLockedOutAgentGetsInAsAnotherSuperuserWithoutAPassword() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 try a.sql("create role \"The boss\" superuser login")
                 try a.sql("alter role postgres password null nologin")
                 _ = try waitFor("the standby knows") {

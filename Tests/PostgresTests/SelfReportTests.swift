@@ -10,9 +10,7 @@ import Testing
     @Test(.requiresPostgres) func eachQuestionIsUnderstoodAndFindsWhatItIsFor() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let quiet = ["postgres", "checksums"]
                 for instance in [a, b] {
                     let findings = instance.postgres.selfReport(within: .seconds(10))

@@ -12,9 +12,7 @@ import Testing
     @Test(.requiresPostgres) func aStandbyTakesWhatTheLogAsksForAndGivesItBackWhenTheLogAsksForLess() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 #expect(a.report.pendingRestart == [])
                 try a.alter("max_connections = 150")
                 // Never comes into force: it is on the command line.
@@ -72,9 +70,7 @@ import Testing
     @Test(.requiresPostgres) func whoIsKeptBehindByAnOperatorIsNotPromotable() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 #expect(b.report.unpromotable == nil)
                 try b.sql("select pg_wal_replay_pause()")
                 let statusQuery = StatusQuery(b.postgres)

@@ -11,9 +11,7 @@ import Testing
     @Test(.requiresPostgres) func aStreamOutlivesARotationAndBeginsWithAFormerPassword() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let receiver = { try b.sql("select pid from pg_stat_wal_receiver") }
                 let before = try #require(try receiver())
                 let upstream = rotated(b.upstream(a, timeline: 1))

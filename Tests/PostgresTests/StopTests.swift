@@ -56,9 +56,7 @@ import Testing
     @Test(.requiresPostgres) func aStandbyThatMayBeLeftBehindIsNotWaitedFor() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let receiver = try #require(try Postmaster.find(b.postgres)?.walReceivers().first)
                 try ProcessHandle(receiver)?.signal(SIGSTOP)
                 defer { try? ProcessHandle(receiver)?.signal(SIGCONT) }
@@ -174,9 +172,7 @@ import Testing
     @Test(.requiresPostgres) func underAPostgresOfSomebodyElseNothingIsChanged() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 let system = try #require(a.report.systemIdentifier)
                 try b.perform(.stop(bound: .seconds(30)))
                 try Files.removeDurably(b.postgres.standbySignal)

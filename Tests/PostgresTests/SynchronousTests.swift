@@ -85,9 +85,7 @@ import Testing
     {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = (try Instance("a"), try Instance("b"))
-                try a.found()
-                try b.join(a)
+                let (a, b) = try Instance.withStandby()
                 func configure(_ least: Int, _ names: [String]) -> (PostgresOutcome, [String]) {
                     a.synchronousStandbys = .any(least, names)
                     let notes = Mutex<[String]>([])

@@ -1,14 +1,10 @@
-internal import Postgres
+public import Postgres
 public import Supervision
 
 /// What a repository can restore: its backups and its WAL, held against the timeline history
 /// (docs/internals/backup.md). Times are seconds since 1970.
 public struct BackupCatalog: Hashable, Sendable {
-    public enum Kind: String, Hashable, Codable, Sendable, CaseIterable {
-        case full = "full"
-        case differential = "diff"
-        case incremental = "incr"
-    }
+    public typealias Kind = BackupKind
 
     public struct Backup: Hashable, Codable, Sendable {
         public var label: String

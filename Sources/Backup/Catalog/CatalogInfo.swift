@@ -1,4 +1,3 @@
-internal import FoundationEssentials
 internal import Postgres
 internal import Supervision
 
@@ -12,57 +11,6 @@ struct CatalogInfo {
         /// Its directory below `archive/STANZA`, such as `15-1`.
         let name: String
         let lastSegment: String?
-    }
-
-    private struct Stanza: Decodable {
-        struct Status: Decodable {
-            let code: Int
-            let message: String
-        }
-        struct Repository: Decodable { let status: Status }
-        struct Reference: Decodable { let id: Int }
-        struct Ends<Value: Decodable>: Decodable { let start, stop: Value }
-
-        struct Database: Decodable {
-            let id: Int
-            let systemIdentifier: UInt64
-            let version: String
-
-            private enum CodingKeys: String, CodingKey {
-                case id, version
-                case systemIdentifier = "system-id"
-            }
-        }
-
-        struct Archive: Decodable {
-            let id: String
-            let database: Reference
-            let max: String?
-        }
-
-        struct Backup: Decodable {
-            struct Sizes: Decodable {
-                struct Stored: Decodable { let delta: UInt64 }
-                let size: UInt64
-                let repository: Stored
-            }
-            let label: String
-            let type: BackupCatalog.Kind
-            let database: Reference
-            /// A backup of a stopped Postgres has no WAL.
-            let archive: Ends<String?>?
-            let lsn: Ends<LSN?>?
-            let timestamp: Ends<Int64>
-            let info: Sizes
-            let error: Bool?
-            let reference: [String]?
-        }
-
-        let status: Status
-        let repo: [Repository]?
-        let db: [Database]
-        let archive: [Archive]
-        let backup: [Backup]
     }
 
     /// Oldest first.
@@ -82,10 +30,7 @@ struct CatalogInfo {
 
     /// - Returns: one for each system identifier. The last is the one that the stanza takes WAL of.
     static func all(parsing json: String) throws(BackupError) -> [CatalogInfo] {
-        let stanzas: [Stanza]
-        do { stanzas = try JSONDecoder().decode([Stanza].self, from: Data(json.utf8)) } catch {
-            throw BackupError("the output of pgbackrest info can't be read: \(error)")
-        }
+        let stanzas = try StanzaInfo.all(parsing: json)
         // pgBackRest exits with 0 whatever it finds. Code 2 is a stanza without backups.
         guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code), !stanza.db.isEmpty else {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
@@ -99,7 +44,7 @@ struct CatalogInfo {
     /// The newest one.
     var archive: Archive { archives[archives.count - 1] }
 
-    private init(_ databases: [Stanza.Database], of stanza: Stanza) {
+    private init(_ databases: [StanzaInfo.Database], of stanza: StanzaInfo) {
         (systemIdentifier, version) = (databases[0].systemIdentifier, databases[0].version)
         archives = databases.map { database in
             let own = stanza.archive.first { $0.database.id == database.id }

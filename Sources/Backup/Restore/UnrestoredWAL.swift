@@ -52,20 +52,15 @@ struct UnrestoredWAL {
         try restore.tool.run(words, within: nil, isWanted: isWanted)
     }
 
-    /// pg_waldump fails at the record that the last file cuts off, so its exit status says nothing.
     private func transactions(in first: UInt64, upTo last: UInt64, _ isWanted: () -> Bool) throws -> [(
         LSN, RestoreTime
     )] {
-        let child = try ChildProcess.spawn(
-            executable: restore.instance.program("pg_waldump"),
-            arguments: ["--rmgr=Transaction", path(first), path(last)],
-            environment: PostgresInstance.plainEnvironment.merging(["TZ": "UTC"]) { $1 },
-            standardOutput: .capture(limit: 1 << 12), standardError: .discard, deathSignal: SIGKILL)
-        var (splitter, found) = (LineSplitter(), [(LSN, RestoreTime)]())
-        let exit = try child.finish(isWanted: isWanted) { _, piece in
-            found += splitter.lines(after: piece).compactMap(Self.transaction)
+        var found: [(LSN, RestoreTime)] = []
+        let arguments = ["--rmgr=Transaction", path(first), path(last)]
+        let end = try restore.instance.dumpWAL(arguments, isWanted: isWanted) {
+            if let transaction = Self.transaction(in: $0) { found.append(transaction) }
         }
-        if exit == nil { throw BackupError("the restore was stopped") }
+        if end == nil { throw BackupError("the restore was stopped") }
         return found
     }
 

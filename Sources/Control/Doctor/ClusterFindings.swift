@@ -113,7 +113,7 @@ extension StatusReport {
         if !isKeptBehind, let lag = member.lagBytes, lag > StatusReport.farBehind {
             found.append(
                 finding(
-                    .warning, "lag", "replication lag is \(lag >> 20) MB",
+                    .warning, "lag", "replication lag is \(lag.byteSize)",
                     "check the standby's disk, and its network to the primary"))
         }
         if member.pendingRestart {

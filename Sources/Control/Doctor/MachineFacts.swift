@@ -88,7 +88,7 @@ extension MachineFacts {
         guard disk.freeBytes < scarceBytes else { return nil }
         return Finding(
             disk.freeBytes < scarceBytes / 8 ? .alarm : .warning, "disk",
-            "\(disk.freeBytes >> 20) MB are free for \(disk.setting) (\(disk.path))",
+            "\(disk.freeBytes.byteSize) are free for \(disk.setting) (\(disk.path))",
             remedy: "make room, or move it to a larger disk; all members hold the same data")
     }
 
@@ -115,13 +115,13 @@ extension MachineFacts {
         if let bytes = memoryLimitBytes, bytes < Self.littleMemory {
             found.append(
                 Finding(
-                    .warning, "memory", "Postgres may use \(bytes >> 20) MB and is killed beyond that",
+                    .warning, "memory", "Postgres may use \(bytes.byteSize) and is killed beyond that",
                     remedy: "raise MemoryMax of its unit, or of the container"))
         }
         if let bytes = sharedMemoryBytes, bytes < Self.littleSharedMemory {
             found.append(
                 Finding(
-                    .warning, "memory", "/dev/shm has \(bytes >> 20) MB: parallel queries fail there",
+                    .warning, "memory", "/dev/shm has \(bytes.byteSize): parallel queries fail there",
                     remedy: "mount -o remount,size=1G /dev/shm; in a container --shm-size=1g"))
         }
         if overcommit == 1 {

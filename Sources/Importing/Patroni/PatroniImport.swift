@@ -227,13 +227,7 @@ struct PatroniImport {
         }
         let key = "maximum_lag_on_failover"
         guard let lag = dynamic.take(key) else { return result.set(key, "1MB", from: "Patroni's default") }
-        result.set(key, lag.integer.map(Self.size) ?? "?", from: prefix + key)
-    }
-
-    private static func size(_ bytes: Int) -> String {
-        let unit =
-            [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)].first { bytes % $0.1 == 0 } ?? ("B", 1)
-        return bytes == 0 ? "0" : "\(bytes / unit.1)\(unit.0)"
+        result.set(key, lag.integer.map(Quantity.text(bytes:)) ?? "?", from: prefix + key)
     }
 
     private mutating func parameters() {

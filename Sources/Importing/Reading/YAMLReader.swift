@@ -93,7 +93,7 @@ final class YAMLReader {
         (values, bytes, deepest) = (values + more, bytes + moreBytes, max(deepest, depth))
         if depth > Self.mostDepth { throw error(mark, "values are nested more than \(Self.mostDepth) deep") }
         guard values > Self.mostValues || bytes > Self.mostBytes else { return }
-        let limit = "\(Self.mostValues) values or \(Self.mostBytes >> 20) MB"
+        let limit = "\(Self.mostValues) values or \(Self.mostBytes.byteSize)"
         throw error(mark, "with its aliases written out, the file has more than \(limit)")
     }
 

@@ -156,7 +156,7 @@ struct FormerServer {
     /// write: the second one writes what clients changed during the first.
     func stop() throws {
         guard let postmaster, let handle = try ProcessHandle(postmaster.entry) else { return }
-        for _ in 1...2 { _ = try session?.query("checkpoint", until: Deadline.after(.seconds(3600))) }
+        for _ in 1...2 { try session?.checkpoint(timeout: .seconds(3600)) }
         try handle.signal(SIGINT)
         guard handle.waitUntilGone(until: Deadline.after(Self.stopTimeout)) else {
             throw PostgresError.refused(

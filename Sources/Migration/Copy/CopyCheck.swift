@@ -103,10 +103,10 @@ struct CopyCheck {
         return try Dictionary(grouping: segments, by: \.place.timeline).values.flatMap { files in
             let start = max(redo, LSN(files[0].place.number * size))
             let range = [files[0].name, files[files.count - 1].name]
-            // It fails where the WAL ends.
-            let (_, output, _) = try ChildProcess.run(
-                copy.program("pg_waldump"), ["-p", wal.path, "-r", "Tablespace", "-s", "\(start)"] + range,
-                environment: PostgresInstance.plainEnvironment, until: .never)
+            var output = ""
+            try copy.dumpWAL(["-p", wal.path, "-r", "Tablespace", "-s", "\(start)"] + range) {
+                output += $0 + "\n"
+            }
             return output.matches(of: #/desc: CREATE \d+ "(.*)"/#).map { String($0.1) }
         }
     }

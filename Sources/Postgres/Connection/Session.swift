@@ -127,9 +127,7 @@ package final class Session {
         }
     }
 
-    private func answer(
-        to statement: String, sent: Int32, until deadline: Deadline
-    ) throws(PostgresError) -> Rows {
+    func answer(to statement: String, sent: Int32, until deadline: Deadline) throws(PostgresError) -> Rows {
         var rows = Rows()
         try receive(statement, sent: sent, until: deadline) { rows = Self.rows(of: $0) }
         return rows
@@ -215,10 +213,9 @@ package final class Session {
 
     func wait(for events: Int16, until deadline: Deadline) -> Bool {
         while true {
-            let left = deadline.pollTimeout
             // The socket is fetched each time, because libpq may have moved on to another one.
             var wait = pollfd(fd: PQsocket(connection), events: events, revents: 0)
-            let count = poll(&wait, 1, Int32(clamping: left))
+            let count = poll(&wait, 1, deadline.pollTimeout)
             if count > 0 { return true }
             if count < 0, errno != EINTR { return true }
             if deadline.isPast { return false }

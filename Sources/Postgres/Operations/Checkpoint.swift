@@ -1,3 +1,4 @@
+internal import Consensus
 internal import Platform
 internal import Supervision
 
@@ -8,8 +9,8 @@ struct Checkpoint {
     /// The next primary's Postgres, which is prewarmed during the first checkpoint.
     var warming: Upstream?
 
-    /// A checkpoint that takes longer is not repeated: a switchover must begin within 30 s.
-    private static let repeatTime = Duration.seconds(10)
+    /// A checkpoint that takes longer is not repeated.
+    private static let repeatTime = Timings.switchoverTimeout / 3
     /// Resending this much of a segment takes no noticeable time.
     private static let negligibleBytes = 1 << 20
     /// A successor that takes longer gets the rest while Postgres stops.
@@ -23,7 +24,7 @@ struct Checkpoint {
 
     func run(in context: OperationContext) throws {
         let session = try context.openSession()
-        func checkpoint() throws { _ = try session.query("checkpoint", until: Deadline.after(.seconds(600))) }
+        func checkpoint() throws { try session.checkpoint { !context.cancellation.isCancelled } }
         let (limit, surveyEnd) = (Deadline.after(Self.repeatTime), Deadline.after(Self.repeatTime * 2))
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
@@ -84,9 +85,8 @@ struct Checkpoint {
         _ = try session.query(SyncCommit.emptyRecord, until: context.deadline)
         let values = [successor, "\(try SyncCommit(context: context).flushed(session))"]
         let holder = "select pid from pg_stat_replication where application_name = $1 and flush_lsn >= $2"
-        let limit = Deadline.after(Self.successorTimeout)
-        while !limit.isPast, try session.query(holder, values, until: context.deadline).value == nil {
-            Deadline.pause(.milliseconds(5))
+        try Deadline.poll(for: Self.successorTimeout, every: .milliseconds(5)) {
+            try session.query(holder, values, until: context.deadline).value != nil
         }
     }
 }

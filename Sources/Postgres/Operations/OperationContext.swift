@@ -24,12 +24,8 @@ struct OperationContext {
     /// Reports the current state, or `unresponsive` when Postgres does not answer. That report is dated back
     /// so that it replaces no other: the poller, which waits longer, decides when Postgres hangs.
     static func report(by statusQuery: StatusQuery) -> PostgresReport {
-        let deadline = Deadline.after(.seconds(2))
-        repeat {
-            if let report = statusQuery.look() { return report }
-            Deadline.pause(.milliseconds(50))
-        } while !deadline.isPast
-        return PostgresReport(state: .unresponsive, takenAt: .zero)
+        Wait.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
+            ?? PostgresReport(state: .unresponsive, takenAt: .zero)
     }
 
     /// Opens a session as the agent's own role.

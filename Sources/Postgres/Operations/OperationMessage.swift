@@ -14,5 +14,5 @@ public struct TransferProgress: Hashable, Sendable, CustomStringConvertible {
     public var bytes: UInt64
     public var total: UInt64
 
-    public var description: String { "\(bytes >> 20) of \(total >> 20) MB copied" }
+    public var description: String { "\(bytes.byteSize) of \(total.byteSize) copied" }
 }

@@ -12,13 +12,14 @@ struct ArchiveReader {
 
     /// Gives `body` a reader with a settings file of its own, which is gone afterwards.
     static func with<Value>(
-        _ policy: BackupPolicy, in context: OperationContext, _ body: (ArchiveReader) throws -> Value
+        _ policy: BackupPolicy, at instance: PostgresInstance, _ cancellation: Cancellation,
+        _ body: (ArchiveReader) throws -> Value
     ) throws -> Value {
-        let directory = context.instance.runtimeDirectory + "/pgbackrest-clone"
-        let tool = PgBackRest(context.instance, stanza: policy.repository.stanza, directory: directory)
+        let directory = instance.runtimeDirectory + "/pgbackrest-clone"
+        let tool = PgBackRest(instance, stanza: policy.repository.stanza, directory: directory)
         let result = Result {
             try tool.write(policy)
-            return try body(ArchiveReader(tool: tool, cancellation: context.cancellation))
+            return try body(ArchiveReader(tool: tool, cancellation: cancellation))
         }
         try tool.forget()
         return try result.get()

@@ -52,14 +52,11 @@ package struct ClosedStandby {
         let first = end.lsn.bytes / size
         var last = first
         while Files.exists("\(wal.path)/\(segment(last + 1))") { last += 1 }
-        // Without names pg_waldump takes the size of a segment from whichever file it meets first, and gives
-        // up when that one was made in advance and is empty.
         let arguments = ["-p", wal.path, "-s", "\(end.lsn)", "-n", "1", segment(first), segment(last)]
-        let (exit, output, error) = try ChildProcess.run(
-            instance.program("pg_waldump"), arguments, environment: PostgresInstance.plainEnvironment,
-            until: Deadline.after(.seconds(20)))
-        guard !exit.isSuccess, error.contains("could not find a valid record") else {
-            throw Self.unsure("after \(end) pg_waldump finds: \(output) \(error)")
+        var output = ""
+        let error = try instance.dumpWAL(arguments, until: .after(.seconds(20))) { output += $0 }
+        guard output.isEmpty, error?.contains("could not find a valid record") == true else {
+            throw Self.unsure("after \(end) pg_waldump finds: \(output) \(error ?? "no end in time")")
         }
         return end
     }

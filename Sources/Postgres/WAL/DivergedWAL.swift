@@ -28,7 +28,7 @@ struct DivergedWAL {
         let kept = Array(names.prefix(Int(Self.limitBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
-            return "there is no room to keep the \(bytes >> 20) MB of diverged WAL: \(divergence)"
+            return "there is no room to keep the \(bytes.byteSize) of diverged WAL: \(divergence)"
         }
         try Files.makeDirectory(directory)
         let unfinished = target + ".unfinished"
@@ -45,7 +45,7 @@ struct DivergedWAL {
         try Files.replaceDurably(unfinished + "/NOTE", Array(note.utf8), mode: 0o644)
         try Files.renameDurably(unfinished, to: target)
         try removeOldest(besides: Self.name(divergence))
-        return "\(bytes >> 20) MB of diverged WAL are kept in \(target)"
+        return "\(bytes.byteSize) of diverged WAL are kept in \(target)"
     }
 
     /// The files that hold WAL from the fork to the end, in order.

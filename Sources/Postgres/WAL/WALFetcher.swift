@@ -2,15 +2,16 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Brings single segments of WAL from other members, as files, by the functions that pg_rewind uses too.
+/// Brings segments of WAL as files: from members, by the functions that pg_rewind uses, or else from repositories.
 struct WALFetcher {
     let instance: PostgresInstance
     let wal: WALDirectory
     /// The members to fetch from, the primary first.
     let sources: [Upstream]
+    var repositories: [BackupPolicy] = []
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
-    var cancellation: Cancellation?
+    var cancellation = Cancellation()
     /// A login with TLS and SCRAM takes longer than a segment.
     private let sessions = Sessions()
 
@@ -21,22 +22,38 @@ struct WALFetcher {
     private static let pieceBytes: UInt64 = 1 << 20
     private static let timeout = Duration.seconds(30)
 
-    /// - Throws: `Impossible` when nobody has it.
-    func fetch(_ name: String, from members: [Upstream]? = nil) throws {
+    /// Installs the segments in their order, as far as the first source that has `least` of them goes.
+    ///
+    /// - Throws: `Impossible` when no source has so many.
+    func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
-        for source in members ?? sources {
+        func isEnough(_ result: (count: Int, failure: String?), from source: String) throws -> Bool {
+            try cancellation.check("fetching WAL")
+            reasons.append("\(source): \(result.failure ?? "")")
+            return result.failure == nil || result.count >= least
+        }
+        for source in members ?? sources
+        where try isEnough(install(names, from: source), from: source.member.name) { return }
+        for policy in repositories {
+            let result = try ArchiveReader.with(policy, at: instance, cancellation) {
+                try $0.fetch(names, into: instance.dataDirectory)
+            }
+            if try isEnough(result, from: policy.repository.location) { return }
+        }
+        let why = reasons.joined(separator: "; ")
+        throw Impossible(
+            repositories.isEmpty ? "no member has WAL segment \(names[0]) any more (\(why))" : why)
+    }
+
+    private func install(_ names: [String], from source: Upstream) throws -> (count: Int, failure: String?) {
+        for (count, name) in names.enumerated() {
             do {
                 let bytes = try read(name, from: source)
-                guard isSegment(bytes, name) else {
-                    reasons.append("\(source.member) has other content")
-                    continue
-                }
-                return try Files.replaceDurably("\(wal.path)/\(name)", bytes)
-            } catch let error as PostgresError where error.kind != .cancelled {
-                reasons.append("\(source.member): \(error)")
-            }
+                guard isSegment(bytes, name) else { return (count, "it has other content") }
+                try Files.replaceDurably("\(wal.path)/\(name)", bytes)
+            } catch let error as PostgresError { return (count, "\(error)") }
         }
-        throw Impossible("no member has WAL segment \(name) any more (\(reasons.joined(separator: "; ")))")
+        return (names.count, nil)
     }
 
     private func session(at source: Upstream) throws -> Session {
@@ -76,7 +93,7 @@ struct WALFetcher {
                 "select pg_read_binary_file($1, $2, $3, false)",
                 ["pg_wal/" + name, String(bytes.count), String(Self.pieceBytes)],
                 until: Deadline.after(Self.timeout))
-            try cancellation?.check("fetching \(name)")
+            try cancellation.check("fetching \(name)")
             guard let piece, !piece.isEmpty else { break }
             bytes += piece
         }

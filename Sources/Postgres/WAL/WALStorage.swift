@@ -131,7 +131,7 @@ struct WALStorage {
         let free = try Files.freeBytes(at: path)
         guard free >= bytes else {
             throw PostgresError.refused(
-                "wal_directory = '\(path)' has \(free >> 20) MB free", "it needs \(bytes >> 20) MB")
+                "wal_directory = '\(path)' has \(free.byteSize) free", "it needs \(bytes.byteSize)")
         }
         try Files.makeDirectories(staging, mode: 0o700)
         try PostgresFiles.copy("pg_wal", from: link, to: path)

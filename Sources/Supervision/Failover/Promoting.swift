@@ -152,10 +152,10 @@ extension Node {
     mutating func boundPromotion() {
         guard let since = leadership?.promotion.reservedAt, isReservedHere, jobs.foreground == nil,
             leadership?.promotion.promoted == nil,
-            leadership?.promotion.hasFailed == false, now - since >= raft.timings.promoteTimeout
+            leadership?.promotion.hasFailed == false, now - since >= Timings.promoteTimeout
         else { return }
         failPromotion()
-        let waited = raft.timings.promoteTimeout.milliseconds / 1000
+        let waited = Timings.promoteTimeout.milliseconds / 1000
         record(.failed, .warning, "\(me) could not be promoted within \(waited) s")
     }
 

@@ -62,7 +62,7 @@ extension Node {
 
     /// The member that takes over when this node is stopped.
     var stopCandidate: MemberID? {
-        guard !isPaused, let since = requests.stoppingSince, now - since < raft.timings.switchoverTimeout
+        guard !isPaused, let since = requests.stoppingSince, now - since < Timings.switchoverTimeout
         else {
             return nil
         }
@@ -75,7 +75,7 @@ extension Node {
     /// a boot wait, and a report from before a WAL switch.
     var awaitsStopCandidate: Bool {
         guard isOpen, !isPaused, !isReleased, let document, let since = requests.stoppingSince,
-            now - since < min(raft.timings.lease * 2, raft.timings.switchoverTimeout)
+            now - since < min(raft.timings.lease * 2, Timings.switchoverTimeout)
         else { return false }
         return document.members.contains {
             isAboutToBeAble($0.id, in: document.primaryRegion, isNamed: false) && canLeadOn($0.id)

@@ -24,7 +24,7 @@ extension Rule {
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             return node.refusalToGoOn(with: run) != nil
-                || node.now - run.startedAt > node.raft.timings.switchoverTimeout
+                || node.now - run.startedAt > Timings.switchoverTimeout
         },
         action: { node in
             .abandonSwitchover(

@@ -115,7 +115,7 @@ extension Node {
         guard let stoppingSince = requests.stoppingSince, writesAsPrimary, document?.loan != nil else {
             return false
         }
-        return now - stoppingSince < raft.timings.switchoverTimeout * 2
+        return now - stoppingSince < Timings.switchoverTimeout * 2
     }
 
     /// Advice for the operator when there is no leader, and none can be elected because of a lent vote.

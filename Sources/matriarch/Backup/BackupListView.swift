@@ -20,7 +20,7 @@ struct BackupListView {
         let rows = report.backups.map { backup in
             [
                 backup.label, backup.kind.rawValue, BackupText.time(backup.ended), "\(backup.timeline)",
-                "\(backup.stop)", BackupText.size(backup.bytes), BackupText.size(backup.storedBytes),
+                "\(backup.stop)", backup.bytes.byteSize, backup.storedBytes.byteSize,
                 Self.state(of: backup),
             ] + (hasVersions ? [backup.major.map(String.init) ?? ""] : [])
         }

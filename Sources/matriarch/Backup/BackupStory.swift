@@ -40,7 +40,7 @@ struct BackupStory {
             let done = "Backup \(progress.label ?? "") is complete"
             guard let backup = progress.backup else { return done }
             let sizes =
-                "\(BackupText.size(backup.bytes)) of data, \(BackupText.size(backup.storedBytes)) stored"
+                "\(backup.bytes.byteSize) of data, \(backup.storedBytes.byteSize) stored"
             let errors = "\nWARNING: it holds pages with wrong checksums; check the primary's disk"
             return "\(done): \(backup.kind.rawValue), \(sizes)" + (backup.hasErrors ? errors : "")
         }

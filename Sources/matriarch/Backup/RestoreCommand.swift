@@ -195,7 +195,7 @@ struct RestoreCommand: Subcommand {
             isDryRun: invocation.has(.dryRun))
         conversation.tell(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
-                + "(\(BackupText.size(plan.bytes))) "
+                + "(\(plan.bytes.byteSize)) "
                 + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
         if !receipt.isDryRun {
             let restore = Restore(

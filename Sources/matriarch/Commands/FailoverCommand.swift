@@ -7,9 +7,9 @@ import Supervision
 /// votes.
 struct FailoverCommand: Subcommand {
     /// How long the command watches a switchover.
-    private static let timeout = Duration.seconds(60)
+    private static let timeout = Timings.switchoverTimeout * 2
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
-    private static let regionMoveTimeout = Duration.seconds(120)
+    private static let regionMoveTimeout = timeout * 2
     private static let listeningTime = Duration.seconds(3)
     private static let pollInterval = Duration.milliseconds(100)
     let conversation: Conversation

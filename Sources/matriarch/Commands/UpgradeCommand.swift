@@ -102,8 +102,8 @@ struct UpgradeCommand: Subcommand {
         }
         if let seconds = report.seconds {
             conversation.tell(
-                "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema: writes "
-                    + "will be away for that long, and a few seconds more")
+                "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema: expect "
+                    + "that much write downtime, and a few seconds more")
         }
         if report.obstacles.isEmpty { return (.done, report) }
         let reason = "the upgrade has obstacles; nothing was changed"

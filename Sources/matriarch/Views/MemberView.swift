@@ -19,7 +19,7 @@ struct MemberView {
             ("Timeline", member.timeline.map(String.init)), ("LSN", member.lsn.map { "\($0)" }),
             ("Lag", member.lagBytes == nil ? nil : status.lag(member)),
             ("Fullest disk", member.diskPercent.map { "\($0)%" }),
-            ("Free for WAL", member.walFreeBytes.map { "\($0 >> 20) MB" }), ("PostgreSQL", member.version),
+            ("Free for WAL", member.walFreeBytes.map { "\($0.byteSize)" }), ("PostgreSQL", member.version),
             ("matriarchd", member.agentVersion), ("Created", member.created),
             ("Updated", status.updated(member)),
         ]

@@ -229,10 +229,8 @@ struct StatusView {
     func lag(_ member: StatusReport.Line) -> String {
         guard let bytes = member.lagBytes else { return "-" }
         if bytes == 0 { return "0" }
-        let size =
-            bytes < 1 << 13 ? "\(bytes) B" : bytes < 1 << 23 ? "\(bytes >> 10) kB" : "\(bytes >> 20) MB"
-        guard let seconds = member.lagSeconds, seconds >= 1 else { return size }
-        return size + ", " + StatusView.age(Int64(seconds * 1000))
+        guard let seconds = member.lagSeconds, seconds >= 1 else { return bytes.byteSize }
+        return bytes.byteSize + ", " + StatusView.age(Int64(seconds * 1000))
     }
 
     func updated(_ member: StatusReport.Line) -> String {

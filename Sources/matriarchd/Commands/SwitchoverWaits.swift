@@ -44,7 +44,7 @@ final class SwitchoverWaits {
     }
 
     /// Longer than the boot wait, which is a little more than a lease.
-    private var timeout: Duration { max(.seconds(60), (node.document?.lease ?? .zero) * 2) }
+    private var timeout: Duration { max(Timings.switchoverTimeout, node.document?.lease ?? .zero) * 2 }
 
     func submit(_ wish: Wish) {
         wish.primary = node.openPrimary

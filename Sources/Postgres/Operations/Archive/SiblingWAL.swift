@@ -25,7 +25,7 @@ struct SiblingWAL {
             instance: context.instance, wal: context.wal, sources: sources,
             systemIdentifier: primary.systemIdentifier, segmentBytes: primary.inherited.segmentBytes,
             cancellation: context.cancellation)
-        do { try fetcher.fetch(name) } catch is Impossible { return false }
+        do { try fetcher.fetch([name]) } catch is Impossible { return false }
         // A checkpoint would give a segment without a mark to the archiver.
         try ArchiveMarks(context.wal).addDone(name)
         return true

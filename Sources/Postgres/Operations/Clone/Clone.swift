@@ -280,14 +280,14 @@ struct Clone {
                 let freed = withoutData ? DiskContents(of: instance, onDiskOf: path).dataBytes : 0
                 if free + freed >= bytes { continue }
                 return .refused(
-                    doing, "the clone needs \(bytes >> 20) MB in \(path), where \(free >> 20) MB are free")
+                    doing, "the clone needs \(bytes.byteSize) in \(path), where \(free.byteSize) are free")
             }
             return nil
         }
         if try shortage() == nil { return try restorer?.reuseTables(moving: false) ?? () }
         guard total >= needed else {
             throw PostgresError.refused(
-                doing, "the clone needs \(needed >> 20) MB in \(parent), whose disk has \(total >> 20) MB")
+                doing, "the clone needs \(needed.byteSize) in \(parent), whose disk has \(total.byteSize)")
         }
         let previous = PreviousData(instance: instance)
         let isWhole = !DataDirectory.isAbsent(instance) && !Files.exists(instance.tornMarker)

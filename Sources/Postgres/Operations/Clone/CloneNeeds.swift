@@ -38,11 +38,8 @@ struct CloneNeeds {
             if context.verified.isNews("clone", text) { context.note("nothing is copied yet: \(text)") }
             told = text
             if end.isPast { throw PostgresError.refused(doing, "still \(text)") }
-            let next = Deadline.after(Self.interval)
-            while !next.isPast {
-                try context.cancellation.check(doing)
-                Deadline.pause(.milliseconds(50))
-            }
+            Deadline.poll(for: Self.interval, every: .milliseconds(50)) { context.cancellation.isCancelled }
+            try context.cancellation.check(doing)
         }
     }
 

@@ -1,5 +1,4 @@
 internal import Consensus
-internal import FoundationEssentials
 internal import Glibc
 internal import Platform
 internal import Supervision
@@ -12,17 +11,6 @@ struct RepositoryClone {
     let context: OperationContext
     private var instance: PostgresInstance { context.instance }
     private var directory: String { instance.unfinishedDirectory }
-
-    /// The part of pgBackRest's `info --set` that is read.
-    private struct Stanza: Decodable {
-        struct Backup: Decodable {
-            struct Archive: Decodable { let start, stop: String }
-            struct Space: Decodable { let oid: UInt32 }
-            let archive: Archive
-            let tablespace: [Space]?
-        }
-        let backup: [Backup]
-    }
 
     /// Takes the old data's tables into the new directory, so that only what differs is restored. They are
     /// moved only out of data that is about to be removed.
@@ -42,7 +30,7 @@ struct RepositoryClone {
     /// - Parameter walStaging: see `CloneInstaller`.
     func restore(_ spaces: [Tablespace], walStaging: String?) throws {
         let isDelta = Files.exists(directory + "/PG_VERSION")
-        try ArchiveReader.with(backup.policy, in: context) { reader in
+        try ArchiveReader.with(backup.policy, at: instance, context.cancellation) { reader in
             let known = try info(reader.tool)
             guard Set((known.tablespace ?? []).map { String($0.oid) }) == Set(spaces.map(\.oid)) else {
                 throw BackupError("tablespaces were created or dropped since backup \(backup.label)")
@@ -62,11 +50,10 @@ struct RepositoryClone {
         try renewSettings(in: "", try context.openSession(at: source))
     }
 
-    private func info(_ tool: PgBackRest) throws -> Stanza.Backup {
+    private func info(_ tool: PgBackRest) throws -> StanzaInfo.Backup {
         let words = [PgBackRest.shortTimeoutOption, "--output=json", "--set=\(backup.label)", "info"]
         let json = try tool.run(words, within: .seconds(120), isWanted: { !context.cancellation.isCancelled })
-        guard let known = try JSONDecoder().decode([Stanza].self, from: Data(json.utf8)).first?.backup.first
-        else {
+        guard let known = try StanzaInfo.all(parsing: json).first?.backup.first else {
             throw BackupError("backup \(backup.label) can't be found there")
         }
         return known
@@ -90,10 +77,10 @@ struct RepositoryClone {
     }
 
     /// Those that make the backup consistent.
-    private func segments(_ archive: Stanza.Backup.Archive) throws -> [String] {
+    private func segments(_ archive: StanzaInfo.Ends<String?>?) throws -> [String] {
         let size = try ControlData.read(instance, directory: directory).segmentBytes
-        guard let first = WALNames.segment(archive.start, segmentBytes: size),
-            let last = WALNames.segment(archive.stop, segmentBytes: size), first.number <= last.number
+        guard let first = WALNames.segment(archive?.start ?? "", segmentBytes: size),
+            let last = WALNames.segment(archive?.stop ?? "", segmentBytes: size), first.number <= last.number
         else { throw BackupError("backup \(backup.label) names no WAL") }
         return (first.number...last.number).map {
             WALNames.segment(LSN($0 * size), timeline: first.timeline, segmentBytes: size)

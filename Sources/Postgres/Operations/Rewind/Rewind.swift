@@ -141,7 +141,7 @@ struct Rewind {
                     missing.number < fork.lsn.bytes / fetcher.segmentBytes
                 else { throw Impossible("\(doing): the local WAL segment \(name) was removed") }
                 context.note("\(name) is fetched from another member to rewind")
-                try fetcher.fetch(name)
+                try fetcher.fetch([name])
             }
         }
         throw Impossible("\(doing): more than \(WALFetcher.limit) segments of WAL are gone")
@@ -190,7 +190,7 @@ struct Rewind {
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
             if Files.exists("\(context.wal.path)/\(name)") { continue }
             // A sibling may not have all of a recent segment yet.
-            try fetcher.fetch(name, from: number >= begin.bytes / size ? [plan.source] : nil)
+            try fetcher.fetch([name], from: number >= begin.bytes / size ? [plan.source] : nil)
         }
         try markAsReceived(before: last, segmentBytes: size)
     }

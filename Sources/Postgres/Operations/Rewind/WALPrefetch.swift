@@ -46,7 +46,7 @@ struct WALPrefetch: Sendable {
             }
             let start = LSN(number * segmentBytes)
             try fetcher.fetch(
-                WALNames.segment(start, timeline: plan.source.timeline, segmentBytes: segmentBytes))
+                [WALNames.segment(start, timeline: plan.source.timeline, segmentBytes: segmentBytes)])
             number += 1
         }
     }

@@ -38,7 +38,7 @@ public struct DiskRoom: Sendable {
     public func lack(of bytes: UInt64, for work: String) throws -> String? {
         let (needed, left) = (bytes + reserve, try bytesLeft())
         guard left < needed else { return nil }
-        return "\(work) needs \(BackupText.size(needed)) in \(path), where \(BackupText.size(left)) are free"
+        return "\(work) needs \(needed.byteSize) in \(path), where \(left.byteSize) are free"
             + belowLimit
     }
 
@@ -46,6 +46,6 @@ public struct DiskRoom: Sendable {
     public var exhaustion: String? {
         // A disk that does not answer shows in the copy's own errors.
         guard isShared, let left = try? bytesLeft(), left <= reserve else { return nil }
-        return "the disk of \(path) had only \(BackupText.size(left)) left" + belowLimit
+        return "the disk of \(path) had only \(left.byteSize) left" + belowLimit
     }
 }

@@ -21,8 +21,8 @@ struct DiskSurvey {
         let parts = try shown.map { kind, grown, size in
             let rate =
                 Double(grown) * (Duration.seconds(60) / max(now.takenAt - before.takenAt, .nanoseconds(1)))
-            let growth = grown == 0 ? "" : ", growing by \(Int64(rate) >> 20) MB a minute"
-            return "\(kind.rawValue) \(size >> 20) MB\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
+            let growth = grown == 0 ? "" : ", growing by \(Int64(rate).byteSize) a minute"
+            return "\(kind.rawValue) \(size.byteSize)\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
         }
         return "It holds " + parts.joined(separator: "; ")
     }
@@ -54,7 +54,7 @@ struct DiskSurvey {
             """, [first.key.tablespace, first.key.file], until: context.deadline
         ).value
         let rank = first.grown > 0 ? "fastest" : "largest"
-        return "\(rank): \(name ?? "a new one") in database \(database), \(first.size >> 20) MB"
+        return "\(rank): \(name ?? "a new one") in database \(database), \(first.size.byteSize)"
     }
 
     /// What keeps the most WAL from being removed, where that is more than two segments.

@@ -44,6 +44,6 @@ struct MakeRoom {
         let now = DiskContents(of: instance, onDiskOf: plan.path)
         survey = try DiskSurvey(before: before, now: now, context: context, session: session).text()
         guard plan.checkpoints else { return }
-        _ = try session.query("checkpoint", until: Deadline.after(Self.checkpointTimeout))
+        try session.checkpoint(until: .after(Self.checkpointTimeout)) { !context.cancellation.isCancelled }
     }
 }

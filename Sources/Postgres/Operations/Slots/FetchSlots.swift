@@ -6,7 +6,6 @@ struct FetchSlots {
     let plan: SlotFetchPlan
 
     private static let sourceTimeout = Duration.seconds(3)
-    private static let checkpointTimeout = Duration.seconds(600)
     /// A decoder's snapshot lists transactions and usually takes kilobytes.
     static let snapshotBytes = 16 << 20
     /// How often a slot may move on while it is read.
@@ -38,8 +37,7 @@ struct FetchSlots {
         if !reasons.isEmpty {
             context.note("not all logical slots can be copied: \(SlotLoading.brief(reasons))")
         }
-        _ = try SlotCopies(context: context).openLongSession().query(
-            "checkpoint", until: Deadline.after(Self.checkpointTimeout))
+        try SlotCopies(context: context).openLongSession().checkpoint { !context.cancellation.isCancelled }
     }
 
     /// Reads the slot from the primary's disk, with the decoder's snapshot at its restart LSN.

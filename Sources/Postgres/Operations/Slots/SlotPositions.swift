@@ -43,7 +43,7 @@ struct SlotPositions {
         do throws(PostgresError) {
             let active = "select 1 from pg_replication_slots where slot_type = 'logical' and active limit 1"
             if try session.query(active, until: Deadline.after(Self.stopTimeout)).value != nil {
-                _ = try session.query("checkpoint", until: Deadline.after(Self.stopTimeout))
+                try session.checkpoint(until: Deadline.after(Self.stopTimeout))
             }
         } catch {
             Log.warning("consumers of logical slots may get their last rows again", [("error", "\(error)")])

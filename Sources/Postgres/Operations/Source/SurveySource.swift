@@ -138,10 +138,9 @@ struct SurveySource {
             let names = [LSN(start), LSN(segment)].map {
                 WALNames.segment($0, timeline: end.timeline, segmentBytes: size)
             }
-            let (_, output, _) = try ChildProcess.run(
-                instance.program("pg_waldump"),
-                ["-p", context.wal.path, "-s", "\(LSN(start))", "-e", "\(end.lsn)"] + names,
-                environment: PostgresInstance.plainEnvironment, until: deadline)
+            let arguments = ["-p", context.wal.path, "-s", "\(LSN(start))", "-e", "\(end.lsn)"] + names
+            var output = ""
+            try instance.dumpWAL(arguments, until: deadline) { output += $0 + "\n" }
             guard
                 let last = output.matches(
                     of: #/(\d+), tx: +0, lsn: (\S+), prev \S+ desc: CHECKPOINT_SHUTDOWN /#

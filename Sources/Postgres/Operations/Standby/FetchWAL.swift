@@ -17,19 +17,15 @@ struct FetchWAL {
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
         try bringHistories()
         try ClosedStandby(instance: context.instance).forget()
-        let names = try names()
-        var failures: [String] = []
-        var fetched = 0
-        for policy in plan.policies where fetched == 0 {
-            let (count, failure) = try ArchiveReader.with(policy, in: context) {
-                try $0.fetch(names, into: context.instance.dataDirectory)
-            }
-            try context.cancellation.check(doing)
-            // The segment in which the local WAL ends may bring nothing new.
-            if count > 1 || failure == nil { fetched = count }
-            failures.append("\(policy.repository.location): \(failure ?? "")")
+        let control = try ControlData.read(context.instance)
+        let fetcher = WALFetcher(
+            instance: context.instance, wal: context.wal, sources: [], repositories: plan.policies,
+            systemIdentifier: control.systemIdentifier, segmentBytes: control.segmentBytes,
+            cancellation: context.cancellation)
+        // The segment in which the local WAL ends may bring nothing new.
+        do { try fetcher.fetch(names(size: control.segmentBytes), atLeast: 2) } catch let lack as Impossible {
+            throw PostgresError.refused(doing, lack.description)
         }
-        guard fetched > 0 else { throw PostgresError.refused(doing, failures.joined(separator: "; ")) }
         context.note(
             "WAL that the primary has removed is fetched from the backup repository", ifNewAbout: "archive")
         if try context.gate.retryQuickly() { try postmaster.signal(SIGHUP) }
@@ -46,8 +42,7 @@ struct FetchWAL {
 
     /// Each segment has the timeline that owns it in the primary's history, so no abandoned WAL comes. The
     /// last is the primary's oldest, since a record may go on in it.
-    private func names() throws -> [String] {
-        let size = try ControlData.read(context.instance).segmentBytes
+    private func names(size: UInt64) throws -> [String] {
         let room = min(Self.roundBytes, try Files.freeBytes(at: context.wal.path) / 4)
         let first = plan.end.lsn.bytes / size
         let last = min(plan.oldest.bytes / size, first + max(1, room / size))

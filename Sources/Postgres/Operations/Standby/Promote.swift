@@ -1,3 +1,4 @@
+internal import Consensus
 internal import Glibc
 internal import Platform
 internal import Supervision
@@ -7,7 +8,7 @@ struct Promote {
     let plan: PromotionPlan
 
     /// This timeout counts only time without replay progress, so a long backlog may take longer.
-    private static let promotionTimeout = Duration.seconds(60)
+    private static let promotionTimeout = Timings.promoteTimeout
     private static let progressInterval = Duration.seconds(1)
 
     func run(in context: OperationContext) throws -> PostgresOutcome.Result {
@@ -99,7 +100,7 @@ struct Promote {
                 nextSweep = Deadline.after(RunningStandby.sessionTimeout)
             }
             if let replayed, nextProgress.isPast {
-                context.tell(.progress("\(replayed.behind(end) >> 20) MB left to replay"))
+                context.tell(.progress("\(replayed.behind(end).byteSize) left to replay"))
                 nextProgress = Deadline.after(Self.progressInterval)
             }
             return nil

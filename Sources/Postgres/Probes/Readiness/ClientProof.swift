@@ -125,8 +125,7 @@ struct ClientProof {
     }
 
     private static func handshake(with address: SocketAddress) -> CertificateCheck.Handshake {
-        let seconds = Int(ReadinessProbe.timeout.wholeSeconds)
-        guard let socket = try? Sockets.connectBlocking(to: address, timeout: .seconds(seconds)) else {
+        guard let socket = try? Sockets.connectBlocking(to: address, timeout: ReadinessProbe.timeout) else {
             return .silence
         }
         defer { close(socket) }

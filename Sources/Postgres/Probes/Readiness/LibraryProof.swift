@@ -22,7 +22,7 @@ struct LibraryProof {
         "install the package that has this library, in the version of the other members"
 
     private var visits: [String: Visit] = [:]
-    private var turn = 0
+    private var turns = DatabaseTour()
 
     /// The programs or the libraries may have changed.
     mutating func forget() { visits = [:] }
@@ -104,18 +104,16 @@ struct LibraryProof {
     }
 
     private mutating func tour(_ databases: [String], at instance: PostgresInstance) {
-        if databases.isEmpty { return }
         let present = Set(databases)
         visits = visits.filter { present.contains($0.key) }
-        let inTurn = (0..<min(Self.databasesEachRound, databases.count)).map {
-            databases[(turn + $0) % databases.count]
-        }
-        turn = (turn + inTurn.count) % databases.count
-        let open = databases.filter { !inTurn.contains($0) && visits[$0]?.isFlawless != true }
-        let end = Deadline.after(Self.tourTime)
-        for database in inTurn + open where !end.isPast {
+        var tour = turns
+        defer { turns = tour }
+        let open = databases.filter { visits[$0]?.isFlawless != true }
+        let wanted = Set(tour.inTurn(databases).prefix(Self.databasesEachRound) + open)
+        tour.run(databases, where: wanted.contains, until: .after(Self.tourTime)) { database in
             // A database that is being dropped, or whose catalog is locked, is visited in a later round.
             if let visit = try? visit(database, at: instance) { visits[database] = visit }
+            return true
         }
     }
 

@@ -1,5 +1,6 @@
 internal import Platform
 internal import Supervision
+internal import Synchronization
 
 /// Asks each database the same questions, one session at a time and for as long as there is time.
 extension PostgresInstance {
@@ -7,6 +8,7 @@ extension PostgresInstance {
     private static let mostFindings = 100
     /// A database is not begun with less time left.
     private static let timeForOne = Duration.milliseconds(300)
+    private static let doctorsTour = Mutex(DatabaseTour())
 
     /// Collects findings for `matriarch doctor`. Databases with unlogged tables come first.
     func databaseFindings(_ session: Session, until deadline: Deadline) throws(PostgresError) -> [Finding] {
@@ -14,9 +16,10 @@ extension PostgresInstance {
         let isPrimary = !Files.exists(standbySignal)
         let first = isPrimary ? Set(all.filter(hasUnloggedRelations).map(\.name)) : []
         let names = all.map(\.name)
-        return tour(
-            names.filter(first.contains) + names.filter { !first.contains($0) },
-            HealthQuestion.ofEachDatabase, until: deadline)
+        var tour = Self.doctorsTour.withLock { $0 }
+        defer { Self.doctorsTour.withLock { $0 = tour } }
+        let ordered = names.filter(first.contains) + names.filter { !first.contains($0) }
+        return ask(HealthQuestion.ofEachDatabase, in: ordered, on: &tour, until: deadline)
     }
 
     /// Describes what a switchover from this primary resets. This call waits and must not run on the control
@@ -26,7 +29,8 @@ extension PostgresInstance {
         do throws(PostgresError) {
             let all = try databases(try openSession(until: deadline), until: deadline)
             let names = all.filter(hasUnloggedRelations).map(\.name)
-            return tour(names, HealthQuestion.unlogged, until: deadline).map(\.text)
+            var tour = DatabaseTour()
+            return ask(HealthQuestion.unlogged, in: names, on: &tour, until: deadline).map(\.text)
         } catch { return ["unlogged tables, which a switchover empties, were not looked for: \(error)"] }
     }
 
@@ -53,25 +57,26 @@ extension PostgresInstance {
         }
     }
 
-    private func tour(_ names: [String], _ questions: [HealthQuestion], until deadline: Deadline) -> [Finding]
-    {
+    private func ask(
+        _ questions: [HealthQuestion], in names: [String], on tour: inout DatabaseTour,
+        until deadline: Deadline
+    ) -> [Finding] {
         var findings: [Finding] = []
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(["lock_timeout=200ms"])
-        for (count, name) in names.enumerated() {
-            guard Deadline.after(Self.timeForOne) < deadline, findings.count < Self.mostFindings else {
-                let text = "only \(count) of \(names.count) databases were checked; \(name) was next"
-                return findings + [Finding(.note, "databases", text)]
-            }
+        let left = tour.run(names, until: deadline - Self.timeForOne) { name in
             do throws(PostgresError) {
                 let session = try Session.open(parameters, inOneOf: [name], until: deadline)
                 findings += try HealthQuestion.findings(questions, by: session, until: deadline)
             } catch {
                 let severity = error.isDamage ? Finding.Severity.warning : .note
-                findings.append(
-                    Finding(severity, "databases", "\(name) was not checked: \(error.message)"))
+                findings.append(Finding(severity, "databases", "\(name) was not checked: \(error.message)"))
             }
+            return findings.count < Self.mostFindings
         }
-        return findings
+        guard let next = left.first else { return findings }
+        let text =
+            "only \(names.count - left.count) of \(names.count) databases were checked; \(next) was next"
+        return findings + [Finding(.note, "databases", text)]
     }
 }

@@ -1,0 +1,26 @@
+internal import CPostgres
+internal import Glibc
+package import Platform
+
+extension Session {
+    /// Runs a checkpoint of the local Postgres, and waits for as long as the checkpointer writes. Postgres
+    /// finishes a checkpoint that nobody waits for any more.
+    ///
+    /// - Parameter timeout: without progress. The fsync at the end shows none.
+    package func checkpoint(
+        timeout: Duration = .seconds(600), until deadline: Deadline = .never, isWanted: () -> Bool = { true }
+    ) throws(PostgresError) {
+        let checkpointer = "select pid from pg_stat_get_activity(null) where backend_type = 'checkpointer'"
+        let pid = try query(checkpointer, until: min(deadline, .after(timeout))).value
+        let sent = send("checkpoint", [], isBinary: false)
+        _ = try Wait.run(timeout, every: .zero) { work throws(PostgresError) -> Bool? in
+            guard isWanted() else { throw broken(.cancelled, "'checkpoint'") }
+            _ = wait(for: Int16(POLLIN), until: min(deadline, .after(.milliseconds(100))))
+            work.progress(to: pid.flatMap { try? Files.readText("/proc/\($0)/io") })
+            return PQconsumeInput(connection) != 1 || PQisBusy(connection) == 0 || deadline.isPast
+                ? true : nil
+        }
+        let rest: Duration = PQisBusy(connection) == 1 ? .zero : timeout
+        _ = try answer(to: "checkpoint", sent: sent, until: min(deadline, .after(rest)))
+    }
+}
