@@ -44,7 +44,7 @@ extension Page {
     }
 
     private func tone(_ line: StatusReport.Line) -> String {
-        if line.serving { return line.failedProofs.isEmpty ? "good" : "bad" }
+        if line.serving { return line.failedChecks.isEmpty ? "good" : "bad" }
         switch line.state {
         case .starting, .cloning, .rewinding, .joining, .fenced, .started: return "wait"
         case .stopped, .failed, .unreachable: return "bad"
@@ -77,7 +77,7 @@ extension Page {
     }
 
     private func why(_ line: StatusReport.Line) -> HTML {
-        if let fault = line.failedProofs.first {
+        if let fault = line.failedChecks.first {
             return "<p class=\"why\">not ready: \(fault.reason); \(fault.remedy)</p>"
         }
         guard !line.serving, line.reachable, let reason = line.reason else { return .none }

@@ -90,7 +90,7 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension RefusalReason {
-    /// Whether it does not mend itself, and a cluster that worked may be losing a member by it.
+    /// Whether it does not repair itself, and a cluster that worked may be losing a member by it.
     public var callsForAPerson: Bool { if case .otherVersions = self { true } else { false } }
 }
 

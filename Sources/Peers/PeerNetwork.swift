@@ -205,7 +205,7 @@ public final class PeerNetwork {
     }
 }
 
-/// The peer port cannot be listened on; an operator can mend it.
+/// The peer port cannot be listened on; an operator can repair it.
 public struct PeerListenError: Error, Equatable, Sendable, CustomStringConvertible {
     public let endpoint: Endpoint
     public let reason: String

@@ -38,7 +38,7 @@ extension Rule {
         // The open primary maintains members, voters and slots.
         intentPrimary, limitWrites, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance,
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,
-        changeCascades, mendSlots, recordFormerSource,
+        changeCascades, repairSlots, recordFormerSource,
         enforceAddresses, noteAliases, endAliases, beginAliases,
         noteCertificates, stepTLS, retireKeys, retirePasswords, tendUpgrade, tendArchive,
         leaveUnready,

@@ -3,7 +3,7 @@ import Platform
 import TestSupport
 import Testing
 
-/// EX_CONFIG: everything that editing, chown or freeing a port mends.
+/// EX_CONFIG: everything that editing, chown or freeing a port repairs.
 let configurationExit: Int32 = 78
 
 /// Parent of the suites here: they look for free addresses, so one runs after the other.

@@ -167,7 +167,7 @@ import Testing
         stage.runUntil("it is let in") { four.reaches("pg1") }
     }
 
-    @Test func `files that peers would not accept are refused with the words that mend them`() throws {
+    @Test func `files that peers would not accept are refused with the words that repair them`() throws {
         func complaint(_ body: () throws -> PeerCertificate) -> String {
             do { _ = try body() } catch { return "\(error)" }
             return "nothing is wrong"

@@ -321,11 +321,12 @@ struct DurabilityTests {
     @Test func whatAMemberHasThatCanNotLeadIsFetched() throws {
         let cluster = cluster(3, .off) { $0.tags = ["c": ["nofailover"]] }
         let primary = try #require(cluster.primary)
-        let heir: MemberID = primary == "a" ? "b" : "a"
-        cluster.world.network.cut(cluster.machine(primary).index, cluster.machine(heir).index, .replication)
+        let successor: MemberID = primary == "a" ? "b" : "a"
+        cluster.world.network.cut(
+            cluster.machine(primary).index, cluster.machine(successor).index, .replication)
         cluster.run(for: .seconds(2))
         cluster.crash(primary)
-        #expect(cluster.run(within: .seconds(30)) { $0.primary == heir } != nil, "\(cluster.traceTail)")
+        #expect(cluster.run(within: .seconds(30)) { $0.primary == successor } != nil, "\(cluster.traceTail)")
         #expect(cluster.lostWrites == 0, "the cut one fetched it from c")
     }
 

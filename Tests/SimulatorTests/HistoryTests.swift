@@ -24,7 +24,7 @@ import Testing
             if next.mark != Mark.whole { replay.cluster.run(for: .microseconds(next.at - mark.at)) }
         }
         if let last = marks.last { try replay.take(last) }
-        replay.mend()
+        replay.repair()
         expectWhole(replay.cluster, within: Replay.limit)
         #expect(replay.cluster.lostWrites == 0)
     }
@@ -47,7 +47,7 @@ private struct Replay {
     }
 
     mutating func take(_ mark: Mark) throws {
-        if mark.mark == Mark.mend { return mend() }
+        if mark.mark == Mark.repair { return repair() }
         if mark.mark == Mark.whole {
             expectWhole(cluster, within: Self.limit)
             let members =
@@ -61,12 +61,12 @@ private struct Replay {
         fault(cluster, drawn.first ?? cluster.primary ?? "a", drawn)
     }
 
-    func mend() {
+    func repair() {
         cluster.heal()
         cluster.weather()
         for machine in cluster.world.machines {
             if cluster.document?.wasRemoved(machine.agent.sender) == true { machine.loseState() }
-            machine.mend()
+            machine.repair()
         }
         for _ in 0..<60 where cluster.document?.pause != nil {
             for member in cluster.everybody { cluster.ask(.resume, of: member) }

@@ -118,7 +118,7 @@ import Testing
         cluster.crash(standby.id)
         cluster.putBack(standby.id, to: behind, .state)
         cluster.isolate(standby.id)
-        standby.mend()
+        standby.repair()
         cluster.run(for: .seconds(10))
         #expect(standby.postgres.upgrade?.stage.step == .relinked)
         cluster.heal()
@@ -142,7 +142,7 @@ import Testing
         cluster.crash(primary.id)
         cluster.putBack(primary.id, to: behind, .state)
         cluster.isolate(primary.id)
-        primary.mend()
+        primary.repair()
         cluster.run(for: .seconds(10))
         #expect(primary.postgres.upgrade?.stage.step == .converted && !primary.postgres.isAlive)
         cluster.heal()
@@ -191,7 +191,7 @@ import Testing
         case primary, agent, guardian, postmaster, links, standby, agentOfStandby, reserve, everything
     }
 
-    /// Brings the loss about, and mends it after a short or a long time.
+    /// Brings the loss about, and repairs it after a short or a long time.
     private func suffer(_ loss: Loss, for time: Duration, _ cluster: Cluster) throws {
         let upgrade = try #require(cluster.document?.upgrade)
         let (primary, reserve) = (upgrade.member, try #require(upgrade.reserve))

@@ -151,7 +151,7 @@ struct NetworkTroubleTests {
         for half in [Duration.milliseconds(150), .milliseconds(400), .milliseconds(1200), .seconds(4)] {
             scene.cluster.cut(from, to)
             scene.cluster.run(for: half)
-            scene.cluster.mend(from, to)
+            scene.cluster.repair(from, to)
             scene.cluster.run(for: half)
         }
         scene.expectNothing(after: "\(cut.from) to \(cut.to) flapped")

@@ -68,7 +68,7 @@ struct ReadinessTests {
         #expect(cluster.violation == nil && cluster.lostWrites == 0 && cluster.rewinds == 0)
     }
 
-    /// Each machine is lost at moments all through the mending.
+    /// Each machine is lost at moments all through the repairing.
     @Test(.tags(.longSweep), arguments: 0..<3)
     func aLossAtAnyMomentOfTheMendingLosesNothing(_ victim: Int) throws {
         for tenth in stride(from: 20, to: 110, by: 9) {

@@ -21,7 +21,7 @@ import Testing
             }
         }
 
-        func mend(_ member: MemberID, in cluster: Cluster) {
+        func repair(_ member: MemberID, in cluster: Cluster) {
             switch self {
             case .machine: cluster.boot(member)
             case .agent: cluster.startAgent(member)
@@ -96,7 +96,7 @@ import Testing
         cluster.stopSource()
         cluster.run(within: .seconds(5)) { !$0.isPostgresAlive("source") }
         cluster.heal()
-        loss?.mend(head, in: cluster)
+        loss?.repair(head, in: cluster)
         cluster.run(for: .seconds(30))
         try #require(!Self.members.contains(where: cluster.hasAllOfSource))
         #expect(cluster.promoteCluster(at: head)?.reason?.contains("may have run after") == true)
@@ -112,7 +112,7 @@ import Testing
         let head = try following(cluster)
         shutSourceDown(cluster)
         loss.strike(head, in: cluster)
-        loss.mend(head, in: cluster)
+        loss.repair(head, in: cluster)
         cluster.run(for: .seconds(30))
         #expect(cluster.promoteCluster(at: head)?.reason?.contains("since its election") == true)
         #expect(cluster.promoteCluster(force: true, at: head)?.verdict == .accepted)
@@ -235,7 +235,7 @@ import Testing
         cluster.run(for: .seconds(20))
         let streams = Self.members.contains { cluster.leads($0) && cluster.source(of: $0) == "source" }
         #expect(streams && cluster.primary == nil, "\(cluster.traceTail)")
-        loss.mend(head, in: cluster)
+        loss.repair(head, in: cluster)
         try following(cluster)
         #expect(cluster.clones == 3)
     }
@@ -248,7 +248,7 @@ import Testing
         cluster.run(for: .milliseconds(milliseconds))
         loss.strike(leader, in: cluster)
         cluster.run(for: .seconds(15))
-        loss.mend(leader, in: cluster)
+        loss.repair(leader, in: cluster)
         try following(cluster)
     }
 
@@ -263,7 +263,7 @@ import Testing
             cluster.run(for: .milliseconds(milliseconds))
             loss.strike(victim, in: cluster)
             cluster.run(for: .seconds(20))
-            loss.mend(victim, in: cluster)
+            loss.repair(victim, in: cluster)
             // The loss may have come before the commit.
             if cluster.document?.followsSource == true {
                 cluster.run(for: .seconds(20))
@@ -285,7 +285,7 @@ import Testing
             cluster.run(for: random.duration(upTo: .seconds(8)))
             if random.chance(0.5) { cluster.failOverSource(losing: random.chance(0.5) ? 0 : 300) }
             cluster.run(for: random.duration(upTo: .seconds(8)))
-            victims.forEach { loss.mend($0, in: cluster) }
+            victims.forEach { loss.repair($0, in: cluster) }
             cluster.run(for: random.duration(upTo: .seconds(12)))
         }
         cluster.run(for: .seconds(60))

@@ -374,7 +374,7 @@ struct Words {
         var report = ReadinessReport(takenAt: now)
         report.faults = command.words.compactMap(ReadinessCheck.init).map {
             ReadinessFault(
-                $0, "\($0) fails", remedy: "restart", barsClients: $0 == .login, restartMends: true)
+                $0, "\($0) fails", remedy: "restart", barsClients: $0 == .login, restartRepairs: true)
         }
         return report
     }

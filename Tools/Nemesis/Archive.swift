@@ -42,7 +42,7 @@ struct Archive {
         }
     }
 
-    func mend() throws { if access(cluster.repository, F_OK) == 0 { try setMode(0o750) } }
+    func repair() throws { if access(cluster.repository, F_OK) == 0 { try setMode(0o750) } }
 
     private func setMode(_ mode: mode_t) throws {
         guard chmod(cluster.repository, mode) == 0 else {

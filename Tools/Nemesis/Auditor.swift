@@ -32,7 +32,7 @@ final class Auditor {
     private static let password = "herd-shop"
     /// A new client's timeout, for the login and for the write.
     private static let timeout = Duration.seconds(15)
-    /// How long an audit waits for a cluster that mends itself.
+    /// How long an audit waits for a cluster that repairs itself.
     private static let selfRepair = Duration.seconds(15)
 
     private let scene: Scene
@@ -152,9 +152,9 @@ final class Auditor {
             node.answer(to: ["explain", "--json"], within: .seconds(30)).output)
         let (reason, status) = check(node)
         let promise = explanation?.nextLosses.first { $0.lost.contains(victim.name) }
-        let heir = promise?.successors.first ?? explanation?.primary
+        let successor = promise?.successors.first ?? explanation?.primary
         guard let promise, promise.outcome != "writes_stop",
-            reason == nil || status?.members.first(where: { $0.name == heir })?.ready == true
+            reason == nil || status?.members.first(where: { $0.name == successor })?.ready == true
         else {
             printLine(
                 "           the loss of \(victim.name) is not promised: \(reason ?? promise?.text ?? "")")

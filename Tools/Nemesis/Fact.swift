@@ -47,7 +47,7 @@ enum Fact: Codable, Sendable {
         var hasSynchronousStandby = false
     }
 
-    /// The end of the wait after everything was mended.
+    /// The end of the wait after everything was repaired.
     struct Recovery: Codable, Sendable {
         var at: Int
         /// Why a node was not green or a new client could not write when the time was up.

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Lab
 
-/// Something that is done to the cluster, and lasts until everything is mended.
+/// Something that is done to the cluster, and lasts until everything is repaired.
 struct Fault: Sendable {
     let name: String
     /// Whether the cluster must take writes again while it lasts.

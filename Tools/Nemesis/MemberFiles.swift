@@ -3,7 +3,7 @@ internal import Lab
 internal import Platform
 
 /// The files that an operator keeps on each machine: the secret, a certificate for clients, and Postgres'
-/// settings. `mend` puts them right, whatever was done to them.
+/// settings. `repair` puts them right, whatever was done to them.
 final class MemberFiles {
     struct Certificate {
         var text: String
@@ -39,7 +39,7 @@ final class MemberFiles {
         if let certificate { try install(certificate, on: node) }
     }
 
-    func mend() throws {
+    func repair() throws {
         for node in cluster.nodes {
             var hasChanged = false
             if let certificate, !has(certificate, node) {

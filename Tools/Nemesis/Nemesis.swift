@@ -88,7 +88,7 @@ public final class Nemesis {
                 // What keeps the cluster from coming right may have done worse: it is judged all the same.
                 complaints.append("\(error)")
                 lastWords = whatMembersWaitFor()
-                try scene.mend()
+                try scene.repair()
                 try admin?.runPendingCommands()
             }
             stop()
@@ -148,7 +148,7 @@ public final class Nemesis {
         scene.watch.stop()
     }
 
-    /// One fault, often a second one while it lasts or while the cluster recovers; then everything is mended
+    /// One fault, often a second one while it lasts or while the cluster recovers; then everything is repaired
     /// and must come right.
     private func round() throws {
         let start = history.now
@@ -164,7 +164,7 @@ public final class Nemesis {
             pause(plan.duration(upTo: .seconds(8)))
         default:
             pause(first.least)
-            try mend()
+            try repair()
             pause(plan.duration(upTo: .seconds(3)))
             inflictAnotherFault()
             pause(plan.duration(upTo: .seconds(4)))
@@ -222,22 +222,22 @@ public final class Nemesis {
     }
 
     private func comeRight(since start: Int) throws {
-        try mend()
+        try repair()
         try admin?.runPendingCommands()
-        let mended = history.now
+        let repaired = history.now
         try writesGoOn(while: "nothing is broken any more")
-        let writable = Duration.microseconds(history.now - mended)
-        try everybodyIsServed(since: mended)
+        let writable = Duration.microseconds(history.now - repaired)
+        try everybodyIsServed(since: repaired)
         try becomeWhole()
-        let whole = Duration.microseconds(history.now - mended)
+        let whole = Duration.microseconds(history.now - repaired)
         printLine(
             "           no writes for \(history.longestGap(since: start).forPeople) at most;"
                 + " mended, and writable after \(writable.forPeople), whole after \(whole.forPeople)")
     }
 
-    private func mend() throws {
-        history.note(Mark(mark: Mark.mend, at: history.now, nodes: []))
-        try scene.mend()
+    private func repair() throws {
+        history.note(Mark(mark: Mark.repair, at: history.now, nodes: []))
+        try scene.repair()
     }
 
     private func becomeWhole() throws {

@@ -107,7 +107,7 @@ extension Operator {
         return "max_prepared_transactions is raised and a transaction is prepared; " + text
     }
 
-    /// The archive stays slow until the mending, so a loss that follows meets a queue.
+    /// The archive stays slow until the repairing, so a loss that follows meets a queue.
     fileprivate func slowArchiveDown() throws -> String {
         let primary = try cluster.primary()
         let session = try Session(primary.database, within: .seconds(30))
@@ -133,7 +133,7 @@ extension Operator {
         guard auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
     }
 
-    /// Upgrades, and leaves the last step to the mending, so that the audit meets a cluster with a reserve.
+    /// Upgrades, and leaves the last step to the repairing, so that the audit meets a cluster with a reserve.
     fileprivate func upgrade(then ending: String, whenDone: @escaping () -> Void) throws -> String {
         if let upgradedTo { return "the cluster runs PostgreSQL \(upgradedTo) already" }
         try takeMinorUpdateBack()

@@ -40,7 +40,7 @@ struct Operation: Sendable {
     var need: Need?
     /// Whether it may come second in a round, on a cluster that the first one has harmed.
     var mayFollow = false
-    /// Whether nothing but a promised loss may come between it and the mending.
+    /// Whether nothing but a promised loss may come between it and the repairing.
     var standsAlone = false
     /// Whether it makes other operations impossible for the rest of the run.
     var isFinal = false

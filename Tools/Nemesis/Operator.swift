@@ -3,7 +3,7 @@ internal import Lab
 
 /// The person who runs the cluster: gives commands, edits files, and takes back what was a mistake.
 final class Operator {
-    /// What is left to do when everything is mended.
+    /// What is left to do when everything is repaired.
     struct PendingCommand {
         var words: [String]
         var whenDone: () -> Void = {}

@@ -4,7 +4,7 @@ internal import Glibc
 internal import Lab
 internal import Platform
 
-/// The cluster and all that can be broken of it. `mend` puts everything right, whatever it was.
+/// The cluster and all that can be broken of it. `repair` puts everything right, whatever it was.
 final class Scene {
     static let limit: Duration = .seconds(120)
     let cluster: Cluster
@@ -169,7 +169,7 @@ final class Scene {
         }
     }
 
-    // MARK: Mending
+    // MARK: Repairing
 
     /// Waits until the next loss costs nothing again.
     @discardableResult
@@ -181,9 +181,9 @@ final class Scene {
     }
 
     /// Cables, disks, the repository, members' files, stopped and dead programs, a pause.
-    func mend() throws {
+    func repair() throws {
         try cluster.network?.stretchCable(to: .zero)
-        try archive?.mend()
+        try archive?.repair()
         if Files.exists(slowMark) { try Files.removeDurably(slowMark) }
         for node in cluster.nodes {
             letDiskGoOn(of: node)
@@ -192,7 +192,7 @@ final class Scene {
             try node.heal()
             node.signalEverything(SIGCONT)
         }
-        try files?.mend()
+        try files?.repair()
         for node in cluster.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
         try cluster.until("nobody is paused", within: Scene.limit) {
             // An agent that has just started does not answer yet.

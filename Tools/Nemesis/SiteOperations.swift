@@ -26,7 +26,7 @@ enum SiteOperations {
 }
 
 extension Operator {
-    /// It stays until the mending, so a loss that follows meets a repository with a gap.
+    /// It stays until the repairing, so a loss that follows meets a repository with a gap.
     fileprivate func closeSecondRepository() throws -> String {
         let before = hasBackup ? "" : takeBackup("full") + "; "
         let place = cluster.repository + "-\(history.now)"

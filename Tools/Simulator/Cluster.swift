@@ -167,8 +167,8 @@ public final class Cluster {
     }
 
     /// Takes one cut of this direction away.
-    public func mend(_ from: MemberID, _ to: MemberID) {
-        world.network.mend(machine(from).index, machine(to).index)
+    public func repair(_ from: MemberID, _ to: MemberID) {
+        world.network.repair(machine(from).index, machine(to).index)
     }
 
     /// Every message takes so much longer, each way, and is lost so often.

@@ -54,7 +54,7 @@ extension Faults {
                 document?.voters.all == [victim.id] && document?.durability.isQuorum == false
                 && document?.switchover == nil
             guard canBeSpared(victim) || leadsAlone else { return }
-            // Two members that moved at once can't find each other: an operator must mend `peers`.
+            // Two members that moved at once can't find each other: an operator must repair `peers`.
             guard world.machines.allSatisfy(isWhereRecorded) else { return }
             moves += 1
             victim.move(to: "\(victim.id.name)\(moves).herd")

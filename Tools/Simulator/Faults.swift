@@ -248,7 +248,7 @@ final class Faults {
     func cut(_ pairs: [(Int, Int)], _ traffic: Network.Traffic = .agents) {
         for (from, to) in pairs { world.network.cut(from, to, traffic) }
         later(spell()) { [world] in
-            for (from, to) in pairs { world.network.mend(from, to, traffic) }
+            for (from, to) in pairs { world.network.repair(from, to, traffic) }
         }
     }
 
@@ -286,14 +286,14 @@ final class Faults {
 
     // MARK: the end
 
-    /// Everything that is broken is mended, everything that is down is started; what then is not well is
+    /// Everything that is broken is repaired, everything that is down is started; what then is not well is
     /// wrong.
     func end() {
         world.troubles = false
         world.note("troubles are over")
         world.network.heal()
         world.clients.calm()
-        for machine in world.machines { machine.mend() }
+        for machine in world.machines { machine.repair() }
         resumeCluster()
     }
 }

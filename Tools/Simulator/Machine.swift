@@ -151,7 +151,7 @@ final class Machine {
     }
 
     /// Whatever is broken here is whole, and whatever is down is started.
-    func mend() {
+    func repair() {
         diskStalledUntil = world.now
         repairDisk()
         endPauses()

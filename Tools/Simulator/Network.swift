@@ -44,7 +44,7 @@ struct Network {
         }
     }
 
-    mutating func mend(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
+    mutating func repair(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
         switch traffic {
         case .agents: cuts[index(from, to)] = max(0, cuts[index(from, to)] - 1)
         case .replication: replicationCuts[index(from, to)] = max(0, replicationCuts[index(from, to)] - 1)

@@ -8,9 +8,9 @@ public enum Unreadiness: CaseIterable, Sendable {
 
     var fault: ReadinessFault {
         switch self {
-        case .replacedPrograms: ReadinessFault(.programs, "\(self)", remedy: "", restartMends: true)
+        case .replacedPrograms: ReadinessFault(.programs, "\(self)", remedy: "", restartRepairs: true)
         case .lostSharedMemory:
-            ReadinessFault(.login, "\(self)", remedy: "", barsClients: true, restartMends: true)
+            ReadinessFault(.login, "\(self)", remedy: "", barsClients: true, restartRepairs: true)
         case .unloadableRules: ReadinessFault(.rules, "\(self)", remedy: "", barsClients: true)
         case .brokenSettings: ReadinessFault(.start, "\(self)", remedy: "")
         }

@@ -9,9 +9,9 @@ extension Bench {
         [
             Fault(
                 name: "disk hangs", inflict: timed { _, node in try disk(of: node).hang() },
-                mend: { _, node in try disk(of: node).goOn() }, replaces: true, needsDisks: true),
+                repair: { _, node in try disk(of: node).goOn() }, replaces: true, needsDisks: true),
             Fault(
-                name: "disk full", inflict: fill, mend: { _, node in try disk(of: node).makeRoom() },
+                name: "disk full", inflict: fill, repair: { _, node in try disk(of: node).makeRoom() },
                 replaces: true, needsDisks: true),
         ]
     }

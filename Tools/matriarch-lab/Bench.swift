@@ -8,7 +8,7 @@ struct Bench {
         /// Inflicts the fault on the primary and returns when it began.
         var inflict: (Cluster, ClusterNode) throws -> Moment
         /// Brings back what is down, given the former primary.
-        var mend: (Cluster, ClusterNode) throws -> Void = { _, _ in }
+        var repair: (Cluster, ClusterNode) throws -> Void = { _, _ in }
         var needsCables = false
         /// Writes have stopped before the fault begins: what counts is when they resume.
         var isDark = false
@@ -170,10 +170,10 @@ struct Bench {
         [
             Fault(
                 name: "machine lost", inflict: timed { _, node in try node.losePower() },
-                mend: { _, node in try node.returnPower() }),
+                repair: { _, node in try node.returnPower() }),
             Fault(
                 name: "primary isolated", inflict: timed { _, node in try node.cut(.everything) },
-                mend: { _, node in try node.heal() }, needsCables: true, replaces: true),
+                repair: { _, node in try node.heal() }, needsCables: true, replaces: true),
             Fault(name: "postmaster killed", inflict: timed { _, node in try node.kill(.postmaster) }),
             Fault(
                 name: "agent killed, started again",
@@ -183,10 +183,10 @@ struct Bench {
                 }),
             Fault(
                 name: "agent killed for good", inflict: timed { _, node in try node.kill(.agent) },
-                mend: { _, node in try node.start() }, replaces: true),
+                repair: { _, node in try node.start() }, replaces: true),
             Fault(
                 name: "agent stopped", inflict: timed { _, node in try node.signal(SIGSTOP, .agent) },
-                mend: { _, node in try node.signal(SIGCONT, .agent) }, replaces: true),
+                repair: { _, node in try node.signal(SIGCONT, .agent) }, replaces: true),
             Fault(
                 name: "postmaster stopped",
                 inflict: timed { _, node in try node.signal(SIGSTOP, .postmaster) }, replaces: true),
@@ -198,7 +198,7 @@ struct Bench {
                 }),
             Fault(
                 name: "all were off, second is up", inflict: coldStart,
-                mend: { cluster, node in try cluster.others(than: node).last?.returnPower() }, isDark: true),
+                repair: { cluster, node in try cluster.others(than: node).last?.returnPower() }, isDark: true),
         ] + diskFaults
     }
 
@@ -271,7 +271,7 @@ struct Bench {
         }
         let back = writer.acknowledged.map(\.at).filter { $0 >= start }.min() ?? .current
         let gap = fault.isDark ? back - start : writer.longestGap(since: start).length
-        try fault.mend(cluster, node)
+        try fault.repair(cluster, node)
         return gap
     }
 

@@ -48,7 +48,7 @@ struct OutageBench {
             let cluster = try Cluster.started(programs)
             let found = try downtimes(cluster.entrances, servers: cluster.databaseEndpoints) {
                 try inflict(try cluster.primary())
-            } mend: {
+            } repair: {
                 try cluster.until(cluster.bearsALoss, within: Self.timeout)
             }
             try cluster.destroy()
@@ -62,7 +62,7 @@ struct OutageBench {
         var (old, new) = (pair.first, pair.second)
         return try downtimes([old.endpoint, new.endpoint], servers: [old.endpoint, new.endpoint]) {
             try byHand(old, new)
-        } mend: {
+        } repair: {
             try old.start()
             try new.untilFollowed(within: Self.timeout)
             swap(&old, &new)
@@ -70,7 +70,7 @@ struct OutageBench {
     }
 
     private func downtimes(
-        _ endpoints: [Endpoint], servers: [Endpoint], inflict: () throws -> Void, mend: () throws -> Void
+        _ endpoints: [Endpoint], servers: [Endpoint], inflict: () throws -> Void, repair: () throws -> Void
     ) throws -> [Series] {
         func run() throws -> Duration {
             let writer = Writer(through: endpoints, staysAtStandbys: endpoints == servers)
@@ -79,7 +79,7 @@ struct OutageBench {
             pause(Self.prelude)
             let start = Moment.current
             try inflict()
-            try mend()
+            try repair()
             return writer.longestGap(since: start).length
         }
         return try loads.map { load in

@@ -67,13 +67,13 @@ struct RestoreReplay {
         try Files.replace(restore.workDirectory + "/ident.conf", "")
         try Files.replace(instance.data("recovery.signal"), "")
         try tablespaces.lock()
-        var mended: Set<LSN> = []
+        var repaired: Set<LSN> = []
         preparedLimit = max(preparedLimit, control.required["max_prepared_transactions"] ?? 0)
         while true {
             let (log, exit) = try replay(control, isWanted, onProgress)
             try Files.replaceDurably(restore.logFile, log.bytes)
             outcome.lastCommit = log.lastCommit ?? outcome.lastCommit
-            if let record = log.tablespaceRecord, mended.insert(record).inserted {
+            if let record = log.tablespaceRecord, repaired.insert(record).inserted {
                 try tablespaces.redirect(createdAt: record)
             } else if log.says("maximum number of prepared transactions"), preparedLimit < Self.mostPrepared {
                 preparedLimit = min(preparedLimit * 16, Self.mostPrepared)

@@ -96,7 +96,7 @@ extension StatusReport {
                         + "matriarch member remove \(member.name)")
             ]
         }
-        var found = member.failedProofs.map {
+        var found = member.failedChecks.map {
             Finding.notReady($0.reason, remedy: $0.remedy, node: member.name)
         }
         let isKeptBehind = member.reasonCode == .keptBehind

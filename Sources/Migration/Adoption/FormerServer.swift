@@ -8,7 +8,7 @@ struct FormerServer {
     let old: PostgresInstance
     let postmaster: Postmaster?
     /// A superuser's; nil when Postgres is stopped or lets none in.
-    private(set) var session: Session?
+    private(set) var session: Connection?
     /// The settings on the postmaster's command line, which win over all files.
     private(set) var options: [(name: String, value: String)] = []
     /// The argument of `-D`, which may be a directory that holds only the configuration.
@@ -117,11 +117,11 @@ struct FormerServer {
     // MARK: while it runs
 
     /// There are no rows without a session.
-    func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
-        try session?.query(statement, values, until: Deadline.after(.seconds(30))) ?? Session.Rows()
+    func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
+        try session?.query(statement, values, until: Deadline.after(.seconds(30))) ?? Connection.Rows()
     }
 
-    private func logIn(_ password: String?) -> Session? {
+    private func logIn(_ password: String?) -> Connection? {
         guard let file = PostmasterFile(in: old.dataDirectory), let port = file.port,
             let directory = file.socketDirectory, let listen = file.listenAddress
         else { return nil }
@@ -143,7 +143,8 @@ struct FormerServer {
                 login["password"] = given["PGPASSWORD"] ?? password
                 let deadline = Deadline.after(.seconds(10))
                 guard
-                    let session = try? Session.open(login, inOneOf: AgentDatabase.wellKnown, until: deadline),
+                    let session = try? Connection.open(
+                        login, inOneOf: AgentDatabase.wellKnown, until: deadline),
                     let directory = try? session.query("show data_directory", until: deadline).value
                 else { continue }
                 if Files.isSame(directory, old.dataDirectory) { return session }

@@ -16,7 +16,7 @@ struct FormerManager {
     /// member from that of a user for certain.
     ///
     /// - Parameter assigned: what the old settings files say.
-    init(old: PostgresInstance, session: Session?, assigned: [String: String]) throws {
+    init(old: PostgresInstance, session: Connection?, assigned: [String: String]) throws {
         self.old = old
         sessions = try session.map(ManagerSessions.init)
         loadsRepmgr = ManagerSettings.loadsRepmgr(assigned)

@@ -11,7 +11,7 @@ struct ManagerSessions {
     let hasStandbys: Bool
 
     /// - Parameter session: a superuser's.
-    init(_ session: Session) throws {
+    init(_ session: Connection) throws {
         let deadline = Deadline.after(.seconds(30))
         let clients = """
             select distinct application_name = 'Patroni', coalesce(host(client_addr), 'this machine')

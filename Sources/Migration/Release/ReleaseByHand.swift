@@ -99,7 +99,7 @@ public struct ReleaseByHand {
         let question = "select pg_is_in_recovery(), timeline_id from pg_control_checkpoint()"
         do {
             let limit = Deadline.after(Self.timeout)
-            let row = try Session.open(parameters, until: limit).query(question, until: limit).first
+            let row = try Connection.open(parameters, until: limit).query(question, until: limit).first
             guard row?[0] == "t", let timeline = row?[1].flatMap({ Timeline($0) }) else {
                 return "a primary answers there"
             }

@@ -6,7 +6,7 @@ package final class AccessMatcher {
     private let instance: PostgresInstance
     private var own: OwnNetworks
     private let deadline: Deadline
-    private var session: Session?
+    private var session: Connection?
     private var groups: [String: [String]] = [:]
 
     package init(_ instance: PostgresInstance, until deadline: Deadline) throws {
@@ -14,7 +14,7 @@ package final class AccessMatcher {
         own = try OwnNetworks.read()
     }
 
-    package func query(_ statement: String, _ values: [String?] = []) throws -> Session.Rows {
+    package func query(_ statement: String, _ values: [String?] = []) throws -> Connection.Rows {
         let session = try session ?? instance.openSession(until: deadline)
         self.session = session
         return try session.query(statement, values, until: deadline)

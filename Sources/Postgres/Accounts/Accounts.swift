@@ -13,7 +13,7 @@ public struct Accounts {
     private let loginTime: Duration
     /// These roles are never dropped or renamed.
     private let neededRoles: Set<String>
-    let session: Session
+    let session: Connection
     let cluster: Cluster?
 
     /// What an agent knows from the cluster's document, and a client does not.
@@ -44,7 +44,7 @@ public struct Accounts {
         ]
         var parameters = target.merging(own) { $1 }
         let databases = [target["dbname"]].compactMap(\.self) + AgentDatabase.wellKnown.dropFirst()
-        session = try Session.open(parameters, inOneOf: databases, until: Deadline.after(loginTime))
+        session = try Connection.open(parameters, inOneOf: databases, until: Deadline.after(loginTime))
         parameters["dbname"] = session.database
         if session.version.has(.transactionTimeout) {
             parameters["options"]? += SessionOptions.text(["transaction_timeout=0"])
@@ -65,7 +65,7 @@ public struct Accounts {
     public static func refusal(of login: [String: String], within time: Duration) -> PostgresError? {
         let parameters = login.merging(["application_name": "matriarch"]) { $1 }
         do {
-            _ = try Session.open(parameters, until: Deadline.after(time))
+            _ = try Connection.open(parameters, until: Deadline.after(time))
             return nil
         } catch { return error.state?.isClosedDatabase == true ? nil : error }
     }
@@ -142,9 +142,9 @@ public struct Accounts {
         try ask("drop role \(role.quoted)")
     }
 
-    private func openSession(in database: String) throws(PostgresError) -> Session {
+    private func openSession(in database: String) throws(PostgresError) -> Connection {
         let target = parameters.merging(["dbname": database]) { $1 }
-        return try Session.open(target, until: Deadline.after(loginTime))
+        return try Connection.open(target, until: Deadline.after(loginTime))
     }
 
     private func refusal(toDropping role: Role, _ doing: String) throws(PostgresError) -> PostgresError? {
@@ -252,7 +252,7 @@ public struct Accounts {
     }
 
     @discardableResult
-    func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
+    func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
         try session.query(statement, values, until: Deadline.after(Accounts.timeout))
     }
 

@@ -37,7 +37,8 @@ public struct MemberSetting: Hashable, Codable, Sendable {
         """
 
     /// Reads all settings that users have set, without those that the agent manages.
-    static func all(by session: Session, until deadline: Deadline) throws(PostgresError) -> [MemberSetting] {
+    static func all(by session: Connection, until deadline: Deadline) throws(PostgresError) -> [MemberSetting]
+    {
         let origins = [ClusterSettingsFile.name: Origin.cluster, "postgresql.auto.conf": .alterSystem]
         return try session.query(question, until: deadline).cells.compactMap { row in
             guard let name = row[0], !ManagedSettings.managedKeys.contains(name) else { return nil }

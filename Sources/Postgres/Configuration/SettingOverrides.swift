@@ -9,7 +9,7 @@ package struct SettingOverrides {
     package static let fileName = "matriarch_overrides.conf"
 
     let instance: PostgresInstance
-    let session: Session
+    let session: Connection
     let deadline: Deadline
 
     private var path: String { instance.data(Self.fileName) }

@@ -43,7 +43,7 @@ final class SettingsWatch {
     func forget() { last = nil }
 
     func look(
-        _ session: Session, _ occasion: Occasion, required: () -> [String: Int]?, _ deadline: Deadline
+        _ session: Connection, _ occasion: Occasion, required: () -> [String: Int]?, _ deadline: Deadline
     ) throws(PostgresError) -> Finding {
         if let last, last.occasion == occasion, last.at.elapsed < Self.interval {
             return last.finding
@@ -111,7 +111,7 @@ final class SettingsWatch {
         """
 
     private static func finding(
-        in rows: Session.Rows, _ required: [String: Int], isStandby: Bool
+        in rows: Connection.Rows, _ required: [String: Int], isStandby: Bool
     ) -> Finding {
         var finding = Finding()
         for row in rows.cells {

@@ -33,7 +33,7 @@ package struct AgentDatabase {
         """
 
     /// Records which databases and superusers exist now. Only one thread may call this.
-    func remember(by session: Session, until deadline: Deadline) throws {
+    func remember(by session: Connection, until deadline: Deadline) throws {
         let names = try session.query(Self.question, until: deadline).firstColumn
         let text = names.map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
@@ -42,7 +42,7 @@ package struct AgentDatabase {
 
     /// Whether the session is in `postgres`, and that has a connection limit. A superuser gets in anyway,
     /// and the remembered names may be older than the limit.
-    static func isLimited(_ session: Session, until deadline: Deadline) throws(PostgresError) -> Bool {
+    static func isLimited(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> Bool {
         guard session.database == usual else { return false }
         let limit = "select datconnlimit from pg_database where datname = current_database()"
         return try session.query(limit, until: deadline).value != "-1"
@@ -51,7 +51,7 @@ package struct AgentDatabase {
     /// Creates the spare database on a primary.
     ///
     /// - Returns: a session in the spare database.
-    func leave(_ borrowed: Session) throws(PostgresError) -> Session {
+    func leave(_ borrowed: Connection) throws(PostgresError) -> Connection {
         let limit = Deadline.after(.seconds(60))
         let known = "select from pg_database where datname = $1"
         if try borrowed.query(known, [Self.spare], until: limit).cells.isEmpty {
@@ -63,11 +63,11 @@ package struct AgentDatabase {
                 guard ["42P04", "23505"].contains(error.state?.code) else { throw error }
             }
         }
-        return try Session.open(instance.localParameters, inOneOf: [Self.spare], until: limit)
+        return try Connection.open(instance.localParameters, inOneOf: [Self.spare], until: limit)
     }
 }
 
-extension Session {
+extension Connection {
     /// Whether it is in a database that the agent only borrows. Nobody keeps such a session: it would keep
     /// users from dropping or renaming that database, or from using it as a template.
     var isBorrowed: Bool { ![AgentDatabase.usual, AgentDatabase.spare].contains(database) }
@@ -79,7 +79,7 @@ extension Session {
     package static func open(
         _ parameters: [String: String], inOneOf databases: [String], until deadline: Deadline,
         passes: (SQLState) -> Bool = { _ in false }
-    ) throws(PostgresError) -> Session {
+    ) throws(PostgresError) -> Connection {
         var first: PostgresError?
         for database in databases {
             do { return try open(parameters.merging(["dbname": database]) { $1 }, until: deadline) } catch {
@@ -96,11 +96,11 @@ extension PostgresInstance {
     /// A session as the agent's own role, in whichever database takes it.
     ///
     /// While that role may not log in, or is no superuser, it is one as another superuser. A standby can't
-    /// mend the role, and without a session it would never follow the primary that has.
+    /// repair the role, and without a session it would never follow the primary that has.
     ///
     /// - Parameter settings: `name=value`, in place of the agent's usual ones.
     package func openSession(_ settings: [String] = [], until deadline: Deadline) throws(PostgresError)
-        -> Session
+        -> Connection
     {
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(settings)
@@ -111,8 +111,8 @@ extension PostgresInstance {
     }
 
     /// The kept session, or else a new one, which is kept unless it is in a borrowed database.
-    func session(keptIn kept: inout Session?, _ settings: [String] = [], until deadline: Deadline)
-        throws(PostgresError) -> Session
+    func session(keptIn kept: inout Connection?, _ settings: [String] = [], until deadline: Deadline)
+        throws(PostgresError) -> Connection
     {
         if let kept, !kept.isBroken { return kept }
         let session = try openSession(settings, until: deadline)
@@ -122,8 +122,8 @@ extension PostgresInstance {
 
     package func openSession(with parameters: [String: String], until deadline: Deadline)
         throws(PostgresError)
-        -> Session
+        -> Connection
     {
-        try Session.open(parameters, inOneOf: AgentDatabase(instance: self).candidates, until: deadline)
+        try Connection.open(parameters, inOneOf: AgentDatabase(instance: self).candidates, until: deadline)
     }
 }

@@ -2,7 +2,7 @@ internal import CPostgres
 internal import Glibc
 package import Platform
 
-extension Session {
+extension Connection {
     /// Runs a checkpoint of the local Postgres, and waits for as long as the checkpointer writes. Postgres
     /// finishes a checkpoint that nobody waits for any more.
     ///

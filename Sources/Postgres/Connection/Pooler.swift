@@ -78,7 +78,7 @@ public final class Pooler {
         let job: @Sendable () -> PostgresError? = {
             do throws(PostgresError) {
                 let deadline = Deadline.after(Self.budget)
-                _ = try Session.open(parameters, until: deadline).command(order, until: deadline)
+                _ = try Connection.open(parameters, until: deadline).command(order, until: deadline)
                 return nil
             } catch { return error }
         }

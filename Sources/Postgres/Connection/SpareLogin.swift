@@ -27,7 +27,7 @@ struct SpareLogin {
     private var file: String { instance.runtimeDirectory + "/superusers" }
 
     /// Records the other superusers that may log in. Only one thread may call this.
-    func remember(by session: Session, until deadline: Deadline) throws {
+    func remember(by session: Connection, until deadline: Deadline) throws {
         let question = """
             select rolname from pg_roles where rolsuper and rolcanlogin and rolname <> current_user
             order by oid limit 8
@@ -60,9 +60,9 @@ struct SpareLogin {
     /// - Throws: that refusal, because it is the one that the operator must see.
     func open(
         _ parameters: [String: String], after refusal: PostgresError, until deadline: Deadline
-    ) throws(PostgresError) -> Session {
+    ) throws(PostgresError) -> Connection {
         guard instance.operatorRole != nil, let postmaster = Postmaster.find(instance) else { throw refusal }
-        var session: Session?
+        var session: Connection?
         var isHopeless = false
         Self.files.withLock { refusedAt in
             let last = refusedAt[instance.dataDirectory]
@@ -90,7 +90,7 @@ struct SpareLogin {
     /// - Returns: nil when Postgres refuses all of the roles.
     private func logIn(
         _ roles: [String], _ parameters: [String: String], until deadline: Deadline
-    ) throws(PostgresError) -> Session? {
+    ) throws(PostgresError) -> Connection? {
         // The postmaster may accept a connection before it acts on the signal.
         for pause in [Duration.zero, .milliseconds(100)] where !roles.isEmpty {
             Deadline.pause(pause)

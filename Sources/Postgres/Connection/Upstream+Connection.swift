@@ -30,16 +30,19 @@ extension Upstream {
 
     /// Opens a connection of the replication protocol.
     func replicationSession(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError)
-        -> Session
+        -> Connection
     {
-        try Session.open(parameters(from: instance).merging(["replication": "true"]) { $1 }, until: deadline)
+        try Connection.open(
+            parameters(from: instance).merging(["replication": "true"]) { $1 }, until: deadline)
     }
 
     /// Opens a session in the database where the primary's agent has given the replication role its rights.
-    func session(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError) -> Session {
+    func session(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError)
+        -> Connection
+    {
         let parameters = parameters(from: instance)
-        func open(_ databases: [String]) throws(PostgresError) -> Session {
-            try Session.open(parameters, inOneOf: databases, until: deadline) { $0 == .tooManyConnections }
+        func open(_ databases: [String]) throws(PostgresError) -> Connection {
+            try Connection.open(parameters, inOneOf: databases, until: deadline) { $0 == .tooManyConnections }
         }
         let session = try open(parameters["dbname"].map { [$0] } ?? AgentDatabase.wellKnown)
         guard try AgentDatabase.isLimited(session, until: deadline) else { return session }

@@ -13,7 +13,7 @@ struct PageScan {
         let recent: ClosedRange<LSN>
 
         /// Returns nil for data without checksums.
-        init?(_ session: Session, until deadline: Deadline) throws(PostgresError) {
+        init?(_ session: Connection, until deadline: Deadline) throws(PostgresError) {
             let question = """
                 select current_setting('block_size'), blocks_per_segment, redo_lsn,
                        case when pg_is_in_recovery() then pg_last_wal_replay_lsn()

@@ -47,7 +47,7 @@ package struct RelationFile: Hashable {
     /// The name of its relation, or for a TOAST table that of its owner; nil when no relation has this file.
     ///
     /// - Parameter session: in the file's database.
-    func relation(_ session: Session, until deadline: Deadline) throws(PostgresError) -> String? {
+    func relation(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> String? {
         // 1663 and 1664 are the OIDs of pg_default and pg_global.
         let parts = path.split(separator: "/")
         let tablespace = parts[0] == "base" ? "1663" : parts[0] == "global" ? "1664" : String(parts[1])

@@ -58,7 +58,7 @@ package enum DataDirectory {
         }
     }
 
-    /// - Throws: also for damage, which a clone mends.
+    /// - Throws: also for damage, which a clone repairs.
     package static func check(_ instance: PostgresInstance) throws {
         try checkKind(instance)
         guard Files.exists(instance.data("global/pg_control")) || Files.exists(instance.tornMarker) else {

@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// A reason not to start at all, which editing, chown or another binary mends (exit status 78).
+/// A reason not to start at all, which editing, chown or another binary repairs (exit status 78).
 public struct PreflightFailure: Error, Hashable, Sendable, CustomStringConvertible {
     public let description: String
 }

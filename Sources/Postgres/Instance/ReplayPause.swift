@@ -26,7 +26,7 @@ package struct ReplayPause {
     /// Marks a pause, pauses a postmaster that was started during one, and notices the operator's resume.
     ///
     /// - Parameter seemsPaused: what a query has found a moment ago.
-    func follow(_ postmaster: Postmaster, seemsPaused: Bool, _ session: Session, until deadline: Deadline)
+    func follow(_ postmaster: Postmaster, seemsPaused: Bool, _ session: Connection, until deadline: Deadline)
         throws
     {
         if !seemsPaused, !isMarked { return }

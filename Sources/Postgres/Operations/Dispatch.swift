@@ -50,7 +50,7 @@ extension OperationContext {
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor, let warming):
-            try Checkpoint(successor: successor, warming: warming).run(in: self)
+            try PrepareStop(successor: successor, warming: warming).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
         case .makeRoom(let plan) where plan.source != nil:
             found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)

@@ -29,12 +29,12 @@ struct OperationContext {
     }
 
     /// Opens a session as the agent's own role.
-    func openSession() throws(PostgresError) -> Session {
+    func openSession() throws(PostgresError) -> Connection {
         try instance.openSession(until: Deadline.after(.seconds(5)))
     }
 
     /// Opens a session as the replication role on the source of a clone or a rewind.
-    func openSession(at source: Upstream) throws(PostgresError) -> Session {
+    func openSession(at source: Upstream) throws(PostgresError) -> Connection {
         try source.session(from: instance, until: Deadline.after(.seconds(15)))
     }
 

@@ -62,7 +62,7 @@ final class Prewarm: Sendable {
 
     /// The function of pg_buffercache is declared in a transaction that is never committed, so no database
     /// needs the extension. The replica role keeps event triggers from firing.
-    private static func list(by session: Session, until deadline: Deadline) throws(PostgresError)
+    private static func list(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> [[String?]]
     {
         _ = try session.command(

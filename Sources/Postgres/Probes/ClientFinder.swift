@@ -111,7 +111,7 @@ public final class ClientFinder {
             """
 
         private let instance: PostgresInstance
-        private var session: Session?
+        private var session: Connection?
 
         init(_ instance: PostgresInstance) { self.instance = instance }
 
@@ -128,7 +128,7 @@ public final class ClientFinder {
             }
         }
 
-        func query(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Session.Rows {
+        func query(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
             let deadline = Deadline.after(ClientFinder.budget)
             // The server may have ended the session since. Then a new session is used.
             if let rows = try? session?.query(statement, values, until: deadline) { return rows }

@@ -65,14 +65,14 @@ public final class ConnectionProbe: Sendable {
     }
 
     /// - Returns: what the operator should repair; nil when nothing.
-    private func examine(_ session: Session) throws(PostgresError) -> String? {
+    private func examine(_ session: Connection) throws(PostgresError) -> String? {
         let slots = try session.query(Self.slots, until: Deadline.after(Self.untilItEnds))
         let unread = try session.query(SettingsWatch.unread, until: Deadline.after(Self.untilItEnds))
         return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }
 
     /// - Returns: why it failed; nil when it did not.
-    private func rememberDatabases(_ session: Session) -> String? {
+    private func rememberDatabases(_ session: Connection) -> String? {
         do {
             try AgentDatabase(instance: instance).remember(
                 by: session, until: Deadline.after(Self.untilItEnds))

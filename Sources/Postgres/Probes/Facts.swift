@@ -45,7 +45,7 @@ struct Facts {
              left join pg_stat_wal_receiver w on true
         """
 
-    init?(_ rows: Session.Rows) {
+    init?(_ rows: Connection.Rows) {
         guard let row = rows.first, row.count == 18, let segmentBytes = row[8].flatMap({ UInt64($0) }),
             let recoveryTimeline = row[9].flatMap({ Timeline($0) })
         else { return nil }

@@ -75,7 +75,7 @@ public final class LSNWatch: Sendable {
     }
 
     private func run() {
-        var session: Session?
+        var session: Connection?
         var failure: (text: String, until: Deadline)?
         while !state.withLock({ $0.isStopped }) {
             if state.withLock({ $0.waits.isEmpty }) {
@@ -92,7 +92,7 @@ public final class LSNWatch: Sendable {
     }
 
     /// - Returns: how long the next poll may wait.
-    private func look(_ session: inout Session?, _ failure: inout (text: String, until: Deadline)?)
+    private func look(_ session: inout Connection?, _ failure: inout (text: String, until: Deadline)?)
         -> Duration
     {
         if let failure, !failure.until.isPast { return giveUp(because: failure.text) }

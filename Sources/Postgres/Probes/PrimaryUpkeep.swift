@@ -79,7 +79,7 @@ final class PrimaryUpkeep: Sendable {
         var parameters = instance.localParameters
         parameters["options"]? += SessionOptions.text(["lock_timeout=2s"])
         do throws(PostgresError) {
-            let session = try Session.open(parameters, inOneOf: [database], until: deadline)
+            let session = try Connection.open(parameters, inOneOf: [database], until: deadline)
             let statement = "alter subscription \(subscription) set (synchronous_commit = on)"
             _ = try session.query(statement, until: deadline)
             tell("\(name) has synchronous_commit = on now, so that a failover loses none of its rows")

@@ -31,7 +31,7 @@ public final class StatisticsSampler: Sendable {
 
     /// What the sampler's thread keeps between two samples.
     struct Memory {
-        fileprivate var session: Session?
+        fileprivate var session: Connection?
         /// The answers to costly questions, by their statements.
         fileprivate var answers: [String: (answer: Answer, until: Deadline)] = [:]
         fileprivate var warning = ThrottledWarning()
@@ -127,7 +127,7 @@ public final class StatisticsSampler: Sendable {
     }
 
     private func ask(
-        _ question: Question, _ session: Session, _ warning: inout ThrottledWarning
+        _ question: Question, _ session: Connection, _ warning: inout ThrottledWarning
     ) throws(PostgresError) -> Answer {
         let began = BootClock.now()
         var rows: [[String?]] = []

@@ -8,7 +8,7 @@ internal import Supervision
 final class StatusQuery {
     private let instance: PostgresInstance
     private let gate: Gate
-    private var session: Session?
+    private var session: Connection?
     /// The postmaster that the session belongs to: another one's sessions are gone.
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
     private var checkedVersion: Files.Stamp?
@@ -112,7 +112,7 @@ final class StatusQuery {
     }
 
     /// Returns a session as the agent's own role, which is kept for the next query.
-    func connected(until deadline: Deadline) throws(PostgresError) -> Session {
+    func connected(until deadline: Deadline) throws(PostgresError) -> Connection {
         if let session, !session.isBroken { return session }
         let session = try instance.openSession(until: deadline)
         self.session = session
@@ -122,7 +122,7 @@ final class StatusQuery {
     func disconnect() { session = nil }
 
     /// Takes over an operation's session, which spares the next query a login.
-    func keep(_ session: Session) { self.session = session }
+    func keep(_ session: Connection) { self.session = session }
 
     private static var now: Instant { BootClock.now() }
 
@@ -226,7 +226,7 @@ final class StatusQuery {
     }
 
     /// Derives the replay state from the startup process's wait event.
-    private func replay(_ session: Session, _ deadline: Deadline) throws -> Replay {
+    private func replay(_ session: Connection, _ deadline: Deadline) throws -> Replay {
         let question =
             "select wait_event, wait_event_type from pg_stat_activity where backend_type = 'startup'"
         let wait = try session.query(repeated: question, until: deadline).first
@@ -238,7 +238,7 @@ final class StatusQuery {
     private static let waitsForMore: Set<String> = ["RecoveryRetrieveRetryInterval", "RecoveryWalStream"]
     private static let conflicts: Set<String> = ["Lock", "BufferPin"]
 
-    private func standbys(_ session: Session, _ deadline: Deadline) throws -> [StandbyProgress] {
+    private func standbys(_ session: Connection, _ deadline: Deadline) throws -> [StandbyProgress] {
         let question = """
             select application_name, state, flush_lsn, replay_lsn, extract(epoch from replay_lag)
             from pg_stat_replication order by application_name
@@ -251,7 +251,7 @@ final class StatusQuery {
     }
 
     private func askSettings(
-        _ session: Session, of postmaster: Postmaster, _ report: inout PostgresReport, _ facts: Facts,
+        _ session: Connection, of postmaster: Postmaster, _ report: inout PostgresReport, _ facts: Facts,
         _ deadline: Deadline
     ) throws {
         let occasion = SettingsWatch.Occasion(loaded: facts.settingsLoaded, replay: facts.replayState)
@@ -273,7 +273,9 @@ final class StatusQuery {
         report.isKeptBehind = report.unpromotable != nil && found.unmet == nil && found.unread == nil
     }
 
-    private func isPaused(_ postmaster: Postmaster, _ facts: Facts, _ session: Session, _ deadline: Deadline)
+    private func isPaused(
+        _ postmaster: Postmaster, _ facts: Facts, _ session: Connection, _ deadline: Deadline
+    )
         -> Bool
     {
         let pause = ReplayPause(instance: instance)

@@ -15,7 +15,7 @@ public final class WriteProbe: Sendable {
 
     /// `@unchecked Sendable`: only the probe's thread uses it.
     private final class Kept: @unchecked Sendable {
-        var session: Session?
+        var session: Connection?
     }
 
     private let instance: PostgresInstance
@@ -41,7 +41,7 @@ public final class WriteProbe: Sendable {
         }
     }
 
-    private func probe(_ session: inout Session?) {
+    private func probe(_ session: inout Connection?) {
         let began = BootClock.now()
         let due = Deadline.after(Self.budget)
         let isOld = session != nil
@@ -62,7 +62,7 @@ public final class WriteProbe: Sendable {
 
     /// The commit waits for standbys as clients' commits do, whatever is set for the agent's role or
     /// database.
-    private func commit(_ session: inout Session?, openingUntil due: Deadline) throws(PostgresError) {
+    private func commit(_ session: inout Connection?, openingUntil due: Deadline) throws(PostgresError) {
         let usable = try instance.session(keptIn: &session, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         _ = try usable.query(

@@ -59,7 +59,7 @@ struct TrialHandshake {
             "sslrootcert": files.absent,
         ]
         do throws(PostgresError) {
-            _ = try Session.open(parameters, until: deadline)
+            _ = try Connection.open(parameters, until: deadline)
             return nil
         } catch { return error.state == .cannotConnectNow ? nil : error }
     }

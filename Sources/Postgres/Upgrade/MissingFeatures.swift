@@ -7,7 +7,7 @@ struct MissingFeatures {
     /// An empty cluster of the new version, which runs.
     let new: ScratchCluster
     /// A session in that cluster.
-    let session: Session
+    let session: Connection
 
     private var name: String { "PostgreSQL \(session.version.major)" }
     private var deadline: Deadline { Deadline.after(UpgradeSource.queryTimeout) }
@@ -41,7 +41,7 @@ struct MissingFeatures {
             let loader = setting == "archive_library" ? "session_preload_libraries" : setting
             parameters["options"]? += SessionOptions.setting(loader, to: list)
             do throws(PostgresError) {
-                _ = try Session.open(parameters, until: deadline)
+                _ = try Connection.open(parameters, until: deadline)
                 return nil
             } catch {
                 guard error.state != nil else { throw error }

@@ -57,7 +57,7 @@ struct ScratchCluster {
     }
 
     /// Starts the server, and stops it cleanly after `work`.
-    func running<Result>(_ work: (Session) throws -> Result) throws -> Result {
+    func running<Result>(_ work: (Connection) throws -> Result) throws -> Result {
         let arguments =
             ["-D", instance.dataDirectory, "-F", "-p", String(instance.port), "-k", instance.socketDirectory]
         let server = try PrivateServer.start(instance, arguments)
@@ -68,10 +68,10 @@ struct ScratchCluster {
         return value
     }
 
-    private func awaitSession(of server: ChildProcess) throws -> Session {
+    private func awaitSession(of server: ChildProcess) throws -> Connection {
         let deadline = Deadline.after(Self.startTimeout)
         while server.wait(until: Deadline.after(.milliseconds(20))) == nil {
-            do { return try Session.open(parameters, until: deadline) } catch {
+            do { return try Connection.open(parameters, until: deadline) } catch {
                 if deadline.isPast { throw error }
             }
         }

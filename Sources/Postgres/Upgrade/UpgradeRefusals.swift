@@ -3,7 +3,7 @@ internal import Supervision
 /// What `pg_upgrade` refuses or loses, and a copy of the schema does not show.
 struct UpgradeRefusals {
     /// A session on the primary.
-    let session: Session
+    let session: Connection
 
     func all() throws -> [Finding] { try refusals() + losses() + logicalReplication() }
 

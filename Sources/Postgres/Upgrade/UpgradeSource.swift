@@ -94,7 +94,7 @@ struct UpgradeSource {
     }
 
     private mutating func visit(_ database: String, of instance: PostgresInstance) throws {
-        let session = try Session.open(
+        let session = try Connection.open(
             instance.localParameters, inOneOf: [database], until: Deadline.after(.seconds(5)))
         for name in try Self.rows("select extname from pg_extension", by: session).joined() {
             extensions[name, default: []].append(database)
@@ -107,7 +107,7 @@ struct UpgradeSource {
         catalogBytes += size.joined().compactMap { UInt64($0) }.reduce(0, +)
     }
 
-    static func rows(_ question: String, by session: Session) throws -> [[String]] {
+    static func rows(_ question: String, by session: Connection) throws -> [[String]] {
         try session.query(question, until: Deadline.after(queryTimeout)).cells.map { $0.map { $0 ?? "" } }
     }
 }

@@ -17,7 +17,7 @@ struct ForkSegments {
         """
 
     /// Writes those that are missing, as far as the WAL of their time is still kept.
-    func supply(by session: Session, until deadline: Deadline) throws {
+    func supply(by session: Connection, until deadline: Deadline) throws {
         guard let row = try session.query(Self.question, until: deadline).first,
             let own = row[0].flatMap({ Timeline($0) }), let size = row[1].flatMap({ UInt64($0) }),
             let history = wal.history(own)

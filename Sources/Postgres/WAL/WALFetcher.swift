@@ -15,7 +15,7 @@ struct WALFetcher {
     /// A login with TLS and SCRAM takes longer than a segment.
     private let sessions = Sessions()
 
-    private final class Sessions { var kept: [MemberID: Session] = [:] }
+    private final class Sessions { var kept: [MemberID: Connection] = [:] }
 
     /// How many segments one rewind may fetch before a clone is the shorter way.
     static let limit = 256
@@ -56,7 +56,7 @@ struct WALFetcher {
         return (names.count, nil)
     }
 
-    private func session(at source: Upstream) throws -> Session {
+    private func session(at source: Upstream) throws -> Connection {
         if let kept = sessions.kept[source.member], !kept.isBroken { return kept }
         let session = try source.session(from: instance, until: Deadline.after(Self.timeout))
         sessions.kept[source.member] = session
@@ -64,7 +64,7 @@ struct WALFetcher {
     }
 
     /// Where a primary's flushed WAL ends now.
-    static func position(of source: Upstream, by session: Session) throws -> LSN {
+    static func position(of source: Upstream, by session: Connection) throws -> LSN {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: Deadline.after(timeout))
             .value
         guard let position = text.flatMap({ LSN($0) }) else {

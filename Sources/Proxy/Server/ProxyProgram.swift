@@ -10,7 +10,7 @@ public enum ProxyProgram {
     ///
     /// At SIGUSR2 it becomes the program that is on the disk by then, with all its sessions. HUP and USR1 are
     /// ignored: `systemctl kill` may send to all processes of a unit what is meant for the agent.
-    /// - Returns: 0 after a signal, 64 for wrong arguments, 78 for what freeing a port or a chown mends,
+    /// - Returns: 0 after a signal, 64 for wrong arguments, 78 for what freeing a port or a chown repairs,
     ///   else 1.
     public static func run(arguments: [String]) -> Int32 {
         for number in [SIGHUP, SIGUSR1] { signal(number, SIG_IGN) }

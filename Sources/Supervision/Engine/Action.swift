@@ -27,8 +27,8 @@ enum Action: Hashable, Sendable {
     /// Propose a switchover that this member wants without an operator's command.
     indirect case offerSwitchover(ClusterDocument, String)
     /// Restart a standby, or leave the primary role, to end a fault of readiness.
-    case restartToMend
-    case switchOverToMend(MemberID)
+    case restartToRepair
+    case switchOverToRepair(MemberID)
     /// Step down without releasing the term, so that the lease runs out.
     case abdicate(String)
     case closeClients
@@ -64,8 +64,8 @@ extension Node {
         case .pull(let member, let position): return beginPull(from: member, position)
         case .beginSwitchover(let target): switchover.begin(to: target, at: now)
         case .offerSwitchover(let document, let text): return offerSwitchover(document, text)
-        case .restartToMend: restartToMend()
-        case .switchOverToMend(let heir): return switchOverToMend(to: heir)
+        case .restartToRepair: restartToRepair()
+        case .switchOverToRepair(let successor): return switchOverToRepair(to: successor)
         case .closeClients: closeClients()
         case .markSwitchoverStopped: switchover.postgresStopped()
         case .abandonSwitchover(let reason): abandonSwitchover(because: reason)

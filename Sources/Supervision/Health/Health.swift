@@ -18,7 +18,7 @@ struct Health: Sendable {
     private(set) var report: HealthReport?
     /// What was measured for the health checks. No rule reads it.
     private(set) var sample: CheckSample?
-    var writes = WriteProof()
+    var writes = WriteCheck()
     /// The fault that this member last had as primary.
     private(set) var primaryFault: PrimaryFault?
     private(set) var stalledStart: StalledStart?

@@ -10,7 +10,7 @@ extension Node {
         else {
             return nil
         }
-        return clientBar == nil ? min(deadline, passed + WriteProof.validity) : nil
+        return clientBar == nil ? min(deadline, passed + WriteCheck.validity) : nil
     }
 
     /// Whether this primary takes clients, so that a probe should check that they can write.
@@ -56,7 +56,7 @@ extension Node {
             health.writes.alarmCleared()
             record(.writesAgain, .notice, "writes commit again on \(me)")
         } else if !health.writes.isAlarmed, clientBar == nil,
-            now - (health.writes.passed ?? opened) > WriteProof.validity
+            now - (health.writes.passed ?? opened) > WriteCheck.validity
         {
             health.writes.alarmRaised()
             record(.writesStuck, .alarm, writesStandStill ?? "commits are blocked")

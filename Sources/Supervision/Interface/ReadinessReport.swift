@@ -18,18 +18,23 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
     /// No new client gets in.
     public var barsClients: Bool?
     /// A restart of Postgres would end the fault.
-    public var restartMends: Bool?
+    public var restartRepairs: Bool?
+
+    private enum CodingKeys: String, CodingKey {
+        case check, reason, remedy, barsClients
+        case restartRepairs = "restartMends"
+    }
 
     /// Each heartbeat carries the faults, so Postgres' messages are cut to this length.
     static let longestReason = 400
 
     public init(
         _ check: ReadinessCheck, _ reason: String, remedy: String, barsClients: Bool = false,
-        restartMends: Bool = false
+        restartRepairs: Bool = false
     ) {
         (self.check, self.remedy) = (check.rawValue, remedy)
         self.reason = String(reason.prefix(Self.longestReason))
-        (self.barsClients, self.restartMends) = (barsClients ? true : nil, restartMends ? true : nil)
+        (self.barsClients, self.restartRepairs) = (barsClients ? true : nil, restartRepairs ? true : nil)
     }
 
     public func isOf(_ check: ReadinessCheck) -> Bool { self.check == check.rawValue }

@@ -128,8 +128,8 @@ extension Node {
     /// need crash recovery, which has no time bound.
     private var canBeSucceeded: Bool {
         guard let document, document.durability.isQuorum, requests.restart == nil,
-            let heir = restartCandidate,
-            document.durability.counts(heir), !hasMuchToReplay(heir)
+            let successor = restartCandidate,
+            document.durability.counts(successor), !hasMuchToReplay(successor)
         else { return false }
         return document.durability.syncSets.allSatisfy { syncSet in
             let there = syncSet.members.count { member in

@@ -1,6 +1,6 @@
 import Consensus
 
-/// What a member's proofs have found, the verdict on them, and when the member last tried to mend a fault
+/// What a member's proofs have found, the verdict on them, and when the member last tried to repair a fault
 /// (protocol: Readiness).
 struct Readiness: Sendable {
     /// How well a member would do as primary. A higher grade is always preferred.
@@ -21,14 +21,14 @@ struct Readiness: Sendable {
     private static let restartDelay = Duration.seconds(2)
     /// The standbys try again when the primary reports a fault, and may then find that they have it too.
     private static let switchoverDelay = Duration.seconds(5)
-    /// The least time between two attempts to mend. It doubles with each, since they may mend nothing.
+    /// The least time between two attempts to repair. It doubles with each, since they may repair nothing.
     private static let backoff = Duration.seconds(10)...Duration.seconds(600)
     /// An attempt after so long a time counts as the first.
     private static let calmTime = Duration.seconds(1800)
 
     /// The last round on the running Postgres; nil before the first.
     private(set) var report: ReadinessReport?
-    /// The faults of the last round. Those that no restart mends are kept while Postgres restarts. Nil until
+    /// The faults of the last round. Those that no restart repairs are kept while Postgres restarts. Nil until
     /// the probe has reported.
     private(set) var found: [ReadinessFault]?
     /// Why the member is not ready: its own faults, and what the others have found of it.
@@ -36,16 +36,16 @@ struct Readiness: Sendable {
     private(set) var changedAt: Instant?
     private var diedAt: Instant?
     private var faultySince: Instant?
-    private var mendableSince: Instant?
-    private var lastMend: (at: Instant, wait: Duration)?
+    private var repairableSince: Instant?
+    private var lastRepair: (at: Instant, wait: Duration)?
     /// What the alarms have named: failing checks, and each finding of damage.
     private(set) var alarmed: [String] = []
 
     var grade: Grade { Grade(verdict) }
 
-    /// Whether a restart would mend something, and Postgres would come back from it.
-    var isMendable: Bool {
-        verdict.contains { $0.restartMends == true } && !verdict.contains { $0.isOf(.start) }
+    /// Whether a restart would repair something, and Postgres would come back from it.
+    var isRepairable: Bool {
+        verdict.contains { $0.restartRepairs == true } && !verdict.contains { $0.isOf(.start) }
     }
 
     /// The fault by which new clients are refused: all of them, or those that verify the certificate.
@@ -62,10 +62,10 @@ struct Readiness: Sendable {
     }
 
     /// Whether a restart, or for a primary a switchover, is due.
-    func isMendDue(asPrimary: Bool, at now: Instant) -> Bool {
+    func isRepairDue(asPrimary: Bool, at now: Instant) -> Bool {
         let delay = asPrimary ? Self.switchoverDelay : Self.restartDelay
-        guard let mendableSince, now - mendableSince >= delay else { return false }
-        return lastMend.map { now - $0.at >= $0.wait } ?? true
+        guard let repairableSince, now - repairableSince >= delay else { return false }
+        return lastRepair.map { now - $0.at >= $0.wait } ?? true
     }
 
     /// A round that began before Postgres ended says nothing of the next one.
@@ -77,7 +77,7 @@ struct Readiness: Sendable {
     mutating func postgresDied(at now: Instant) {
         (report, diedAt, changedAt) = (nil, now, now)
         let hadOtherPrograms = found?.contains { $0.isOf(.programs) } == true
-        found?.removeAll { $0.restartMends == true || hadOtherPrograms && $0.isOf(.libraries) }
+        found?.removeAll { $0.restartRepairs == true || hadOtherPrograms && $0.isOf(.libraries) }
     }
 
     mutating func postgresConfigured(at now: Instant) { changedAt = now }
@@ -85,12 +85,12 @@ struct Readiness: Sendable {
     mutating func judged(_ faults: [ReadinessFault], at now: Instant) {
         verdict = faults
         faultySince = faults.isEmpty ? nil : faultySince ?? now
-        mendableSince = isMendable || refusal != nil ? mendableSince ?? now : nil
+        repairableSince = isRepairable || refusal != nil ? repairableSince ?? now : nil
     }
 
-    mutating func mendBegan(at now: Instant) {
-        let before = lastMend.flatMap { now - $0.at < Self.calmTime ? $0.wait : nil }
-        lastMend = (now, before.map { min($0 * 2, Self.backoff.upperBound) } ?? Self.backoff.lowerBound)
+    mutating func repairBegan(at now: Instant) {
+        let before = lastRepair.flatMap { now - $0.at < Self.calmTime ? $0.wait : nil }
+        lastRepair = (now, before.map { min($0 * 2, Self.backoff.upperBound) } ?? Self.backoff.lowerBound)
     }
 
     mutating func alarmRaised(for checks: [String]) { alarmed = checks }

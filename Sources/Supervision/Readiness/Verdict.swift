@@ -145,7 +145,7 @@ extension Node {
     }
 
     /// Raises an alarm for each check that begins to fail, once that has lasted. A fault that the agent is
-    /// about to mend, and that keeps no client out, is routine for longer.
+    /// about to repair, and that keeps no client out, is routine for longer.
     mutating func watchReadiness() {
         guard readiness.isProven(at: now) else { return }
         // Those of other probes have their own alarms.
@@ -156,7 +156,7 @@ extension Node {
             return record(.readyAgain, .notice, "\(me) is ready again")
         }
         let delay: Duration =
-            readiness.grade <= .damaged ? .zero : readiness.isMendable ? .seconds(60) : .seconds(5)
+            readiness.grade <= .damaged ? .zero : readiness.isRepairable ? .seconds(60) : .seconds(5)
         guard readiness.hasBeenFaulty(for: delay, at: now) else { return }
         for fault in faults {
             // The name of a damaged relation may be found long after the damage, and another may follow.

@@ -81,7 +81,7 @@ extension MemberReport {
     /// not been tried, is not ready either.
     func readinessFaults(of member: MemberID) -> [ReadinessFault] {
         var faults = notReady ?? []
-        for index in faults.indices { (faults[index].barsClients, faults[index].restartMends) = (nil, nil) }
+        for index in faults.indices { (faults[index].barsClients, faults[index].restartRepairs) = (nil, nil) }
         let detail = reason.map { ": \($0)" } ?? ""
         if state != .started || !serving {
             let duty = role == .replica ? "streaming" : "serving"
@@ -98,7 +98,7 @@ extension MemberReport {
 
 extension StatusReport.Line {
     /// The faults that say more than the member's state and reason do.
-    public var failedProofs: [ReadinessFault] {
+    public var failedChecks: [ReadinessFault] {
         notReady.filter { fault in
             ![.agent, .role, .pending].contains(where: fault.isOf) && fault.reason != reason
         }

@@ -10,7 +10,7 @@ public struct SlotGoal: Hashable, Codable, Sendable {
 }
 
 extension Rule {
-    static let mendSlots = slotKeeping(
+    static let repairSlots = slotKeeping(
         "mend-slots", asPrimary: true,
         why: "A slot that lost its WAL is created again, and a slot without a walsender is advanced.")
 

@@ -13,7 +13,7 @@ extension Node {
 
     /// The targets for a switchover that names none: the voters that can take over, or else the members that
     /// can once they are lent a vote.
-    var heirs: [MemberID] { candidates.isEmpty ? spares : candidates }
+    var successors: [MemberID] { candidates.isEmpty ? spares : candidates }
 
     /// Members that lack only a vote. A member whose vote an operator took, or that is outside the
     /// synchronous set in a quorum mode, must be named as the target.
@@ -88,10 +88,11 @@ extension Node {
         document?.voters.isMajority { $0 != me && isReachable($0) } ?? false
     }
 
-    /// Like `othersAreMajority`, with the voters as they are once `heir` has been lent a vote, if it needs
+    /// Like `othersAreMajority`, with the voters as they are once `successor` has been lent a vote, if it needs
     /// one.
-    private func canLeadOn(_ heir: MemberID) -> Bool {
-        guard let document, !document.voters.contains(heir), let lent = voters(lendingTo: heir, in: document)
+    private func canLeadOn(_ successor: MemberID) -> Bool {
+        guard let document, !document.voters.contains(successor),
+            let lent = voters(lendingTo: successor, in: document)
         else { return othersAreMajority }
         return Voters(lent).isMajority { $0 != me && isReachable($0) }
     }

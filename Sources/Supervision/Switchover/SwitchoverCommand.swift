@@ -36,7 +36,7 @@ extension Node {
         }
         let isMoving = region != document.primaryRegion
         if isMoving, let refusal = refusalToMove(to: region, target: wanted, document) { return refusal }
-        let candidates = isMoving ? candidates(in: region) : heirs
+        let candidates = isMoving ? candidates(in: region) : successors
         if wanted == nil, candidates.isEmpty {
             let reason = noCandidateReason(in: isMoving ? region : nil)
             let passes = document.members.contains { isAboutToBeAble($0.id, in: region, isNamed: isMoving) }

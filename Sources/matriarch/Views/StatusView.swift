@@ -191,7 +191,7 @@ struct StatusView {
             remarks.append("has no copy of the logical slots \(slots) yet")
         }
         return remarks.flatMap { screen.hang($0, behind: "  \(member.name): ") }
-            + member.failedProofs.flatMap { fault in
+            + member.failedChecks.flatMap { fault in
                 screen.hang(fault.reason, behind: "  \(member.name) " + screen.paint("is not ready: ", .bad))
                     + screen.hang(fault.remedy, behind: "    → ")
             }
@@ -214,7 +214,7 @@ struct StatusView {
     }
 
     private func isWell(_ member: StatusReport.Line) -> Bool {
-        member.reachable && member.checks.passing == member.checks.total && member.failedProofs.isEmpty
+        member.reachable && member.checks.passing == member.checks.total && member.failedChecks.isEmpty
     }
 
     func state(_ member: StatusReport.Line) -> String {

@@ -68,7 +68,7 @@ final class Doctor {
     private static func slowFindings(_ configuration: Configuration, _ members: [Member]) -> [Finding] {
         let unreadable = AgentUser(of: configuration).findings
         var findings = MachineFacts(of: configuration).findings
-        findings += unreadable.isEmpty ? proofFindings(configuration) : unreadable
+        findings += unreadable.isEmpty ? readinessFindings(configuration) : unreadable
         // Without a cluster there is no Postgres to ask.
         guard configuration.nodeKind == .data, !members.isEmpty else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
@@ -88,7 +88,7 @@ final class Doctor {
     }
 
     /// Checks this node's secret or certificate, as its files are now.
-    private static func proofFindings(_ configuration: Configuration) -> [Finding] {
+    private static func readinessFindings(_ configuration: Configuration) -> [Finding] {
         // A node without peers makes its own secret when it starts.
         let hasFiles = configuration.clusterSecretFile != nil || configuration.tlsCAFile != nil
         if !hasFiles, !Files.exists(configuration.clusterSecretPath) { return [] }

@@ -56,18 +56,18 @@ extension RealPostgres {
             #expect(list.spans.count == 2 && list.gap == nil)
         }
 
-        private func switchOverAmidBackup(_ cluster: Cluster, to heir: ClusterNode) throws {
+        private func switchOverAmidBackup(_ cluster: Cluster, to successor: ClusterNode) throws {
             let former = try cluster.primary()
             let (command, process) = try cluster.heldBackup(askedOn: former)
-            try former.order("switchover", "--to", heir.name)
+            try former.order("switchover", "--to", successor.name)
             try cluster.until("the former primary's pgBackRest is gone") { !Processes.isAlive(process) }
             let outcome = try command.outcome(in: cluster)
-            #expect(outcome.status == 0 && outcome.output.contains("on \(heir.name)"), "\(outcome)")
+            #expect(outcome.status == 0 && outcome.output.contains("on \(successor.name)"), "\(outcome)")
             let list = try BackupList(on: former)
             #expect(list.backups.last?.type == "full" && list.backups.last?.timeline == 2)
             #expect(list.spans.map(\.timeline) == [1, 2] && list.gap == nil)
             for node in cluster.nodes { #expect(!node.log().contains("event=backup-fails")) }
-            #expect(!heir.log().contains("event=archive-gap"))
+            #expect(!successor.log().contains("event=archive-gap"))
         }
     }
 
@@ -88,18 +88,18 @@ extension RealPostgres {
                 _ = try? command.outcome(in: cluster)
                 try cluster.until(.primary(isNot: lost.name), seenBy: others, within: Arena.timeout)
                 try trial.writesGoOn()
-                let heir = try cluster.primary()
+                let successor = try cluster.primary()
                 try cluster.until("the backup is taken up", within: Arena.timeout) {
-                    heir.log().contains("is complete")
+                    successor.log().contains("is complete")
                 }
-                let list = try BackupList(on: heir)
+                let list = try BackupList(on: successor)
                 #expect(list.backups.map(\.timeline) == [1, 2] && list.backups.allSatisfy { $0.restorable })
                 #expect(list.spans.map(\.timeline) == [2] && list.unfinished == nil)
-                #expect(!heir.log().contains("event=archive-gap"))
+                #expect(!successor.log().contains("event=archive-gap"))
                 try trial.expectNothingLost()
 
-                try heir.losePower()
-                let last = try #require(others.first { $0.name != heir.name })
+                try successor.losePower()
+                let last = try #require(others.first { $0.name != successor.name })
                 try cluster.until("no primary is left") { try !last.view().writable }
                 #expect(try BackupList(on: last).spans.map(\.timeline) == [2])
             }

@@ -77,7 +77,7 @@ extension RealPostgres {
                     try standby.stop()
                     try remove(files, of: standby)
                     try standby.start()
-                    try mend(standby, whichSays: words, cluster)
+                    try repair(standby, whichSays: words, cluster)
                 }
                 // A primary whose files are gone is replaced, though its sessions go on.
                 try remove("base/*", of: primary)
@@ -131,7 +131,7 @@ extension RealPostgres {
             }
         }
 
-        private func mend(_ node: ClusterNode, whichSays words: String, _ cluster: Cluster) throws {
+        private func repair(_ node: ClusterNode, whichSays words: String, _ cluster: Cluster) throws {
             try untilFailed(node, saying: words, cluster)
             try cluster.primary().order("reinit", node.name)
             try cluster.until(cluster.bearsALoss, within: Arena.timeout)

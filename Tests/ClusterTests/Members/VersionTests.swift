@@ -145,20 +145,20 @@ private struct Upgrade {
         try node.kill(.agent)
         try node.start()
         try untilAllSee(node, run: build)
-        try untilMended()
+        try untilRepaired()
     }
 
     private func restart(_ node: ClusterNode) throws {
         #expect(try node.stop(within: Arena.timeout) == .status(0))
         try node.start()
-        try untilMended()
+        try untilRepaired()
     }
 
     private func lead(_ node: ClusterNode) throws {
         if try cluster.primary(within: Arena.timeout).name == node.name { return }
         try node.order("switchover", "--to", node.name)
         try cluster.until(.primary(is: node.name), within: Arena.timeout)
-        try untilMended()
+        try untilRepaired()
     }
 
     private func lose(_ primary: ClusterNode) throws {
@@ -167,11 +167,11 @@ private struct Upgrade {
             .primary(isNot: primary.name), seenBy: cluster.others(than: primary), within: Arena.timeout)
         try trial.writesGoOn()
         try primary.returnPower()
-        try untilMended()
+        try untilRepaired()
     }
 
     /// Each node is asked until it answers: before that, the others may tell of the agent that it had before.
-    private func untilMended() throws {
+    private func untilRepaired() throws {
         for node in cluster.nodes {
             try cluster.until(cluster.bearsALoss, seenBy: [node], within: Arena.timeout)
         }

@@ -138,9 +138,9 @@ extension RealPostgres {
 
             try old.shell(
                 "echo 'local all all trust' > $PGDATA/pg_hba.conf; sed -i '$d' $PGDATA/postgresql.conf")
-            let mended = try old.checksum()
+            let repaired = try old.checksum()
             #expect(try old.adopt("--check").status == 0)
-            #expect(try old.checksum() == mended)
+            #expect(try old.checksum() == repaired)
             try old.shell("echo 'work_mem = = 1' >> $PGDATA/postgresql.conf")
             try expectRefusal("--stop", ["syntax error"])
             try old.shell("sed -i '$d' $PGDATA/postgresql.conf; touch $PGDATA/standby.signal")

@@ -53,8 +53,8 @@ extension RealPostgres {
             try primary.order("backup", "verify", "--from", spared, within: .seconds(240))
             try end()
             try untilSound(stage.cluster)
-            let mended = spared == "first" ? "second" : "first"
-            try primary.order("backup", "verify", "--from", mended, within: .seconds(240))
+            let repaired = spared == "first" ? "second" : "first"
+            try primary.order("backup", "verify", "--from", repaired, within: .seconds(240))
         }
 
         private func untilSound(_ cluster: Cluster) throws {

@@ -41,10 +41,10 @@ enum Arena {
         return try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
     }
 
-    /// The shared cluster, whole: what an earlier test left cut or dead is mended first.
+    /// The shared cluster, whole: what an earlier test left cut or dead is repaired first.
     static func wholeCluster(_ mode: Mode = .auto) throws -> Cluster {
         if let cluster = clusters[mode] {
-            try mend(cluster, mode)
+            try repair(cluster, mode)
             return cluster
         }
         let made = try makeCluster(spares: 1, settings: ["synchronous_mode": mode.rawValue])
@@ -66,7 +66,7 @@ enum Arena {
     }
 
     /// A test that left it broken has failed already; the next one deserves a sound cluster.
-    private static func mend(_ cluster: Cluster, _ mode: Mode) throws {
+    private static func repair(_ cluster: Cluster, _ mode: Mode) throws {
         for node in cluster.nodes {
             try node.heal()
             node.signalEverything(SIGCONT)

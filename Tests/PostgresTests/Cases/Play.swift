@@ -66,7 +66,7 @@ final class Play {
         guard let server = servers[name] else { throw command.unknown() }
         let others = command.bare.dropFirst()
         switch command.name {
-        case "rule": return try bringRule(Array(others), to: server)
+        case "rule": return try reconcileRule(Array(others), to: server)
         case "write":
             let number = Int(others.first ?? "") ?? 0
             try server.write(number)
@@ -152,7 +152,7 @@ final class Play {
 
     // MARK: orders
 
-    private func bringRule(_ words: [String], to server: any Server) throws -> String {
+    private func reconcileRule(_ words: [String], to server: any Server) throws -> String {
         let names = words.dropFirst().first?.split(separator: ",").compactMap {
             servers[String($0)]?.member.synchronousName
         }

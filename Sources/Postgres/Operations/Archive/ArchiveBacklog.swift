@@ -55,7 +55,7 @@ struct ArchiveBacklog {
     mutating func work(from known: LSN?, until end: Deadline) throws {
         let start = known ?? localStart
         // Older history files are missing if the archive began later than they did. Where the archive can be
-        // asked, that is cheap to mend.
+        // asked, that is cheap to repair.
         let canLook = command?.canLook == true
         let histories = inherited.histories.filter {
             $0.begin >= start || (canLook && Files.exists("\(context.wal.path)/\($0.name)"))

@@ -61,7 +61,7 @@ struct ArchivingPrimary {
     /// The number of the segment that is being written.
     var segment: UInt64 { written.bytes / inherited.segmentBytes }
 
-    init(_ session: Session, in context: OperationContext) throws {
+    init(_ session: Connection, in context: OperationContext) throws {
         let row = try session.query(
             """
             select lsn, left(pg_walfile_name(lsn), 8), pg_size_bytes(current_setting('wal_segment_size')),

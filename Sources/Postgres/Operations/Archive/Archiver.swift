@@ -4,7 +4,7 @@ internal import Platform
 /// Postgres' own archiver process, on a running primary.
 struct Archiver {
     let context: OperationContext
-    let session: Session
+    let session: Connection
 
     /// The archiver tries a file this often in a row, a second apart.
     private static let attempts = 3

@@ -6,7 +6,7 @@ internal import Platform
 /// by one, some must differ.
 struct CatalogNeeds {
     let instance: PostgresInstance
-    let source: Session
+    let source: Connection
 
     private struct Database {
         let name: String

@@ -156,7 +156,7 @@ struct Clone {
 
     /// The source's tablespaces outside its data directory. They are cloned to the same paths here.
     private func tablespaces() throws -> [Tablespace] {
-        let session: Session
+        let session: Connection
         do { session = try context.openSession(at: plan.source) } catch {
             guard plan.source.isBorrowed, !error.isTransient else { throw error }
             // pg_basebackup writes other tablespaces to their own paths, if those are empty.

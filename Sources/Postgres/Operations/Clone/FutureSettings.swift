@@ -4,7 +4,7 @@ internal import Platform
 /// Reads configuration files as Postgres will after a first clone: those in the data directory from the
 /// source, and all others from this machine.
 struct FutureSettings {
-    let source: Session
+    let source: Connection
     let dataDirectory: String
     /// The included files and directories that this machine lacks.
     private(set) var missing: [String] = []

@@ -6,7 +6,7 @@ internal import Platform
 /// pg_basebackup skips links, and Postgres would not start without these. Only files in the data directory
 /// that the configuration names are fetched.
 struct LinkedSettings {
-    let source: Session
+    let source: Connection
     let backup: String
 
     /// - Returns: the paths that were fetched.
@@ -44,13 +44,13 @@ struct LinkedSettings {
     }
 
     /// The names of settings files in a directory of the source.
-    static func names(in path: String, at source: Session) throws -> [String] {
+    static func names(in path: String, at source: Connection) throws -> [String] {
         let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
         return try source.query(question, [path], until: Deadline.after(.seconds(15))).firstColumn
     }
 
     /// A file in the source's data directory; nil when there is none.
-    static func bytes(of path: String, at source: Session) throws -> [UInt8]? {
+    static func bytes(of path: String, at source: Connection) throws -> [UInt8]? {
         // Opening a FIFO, whose size is 0, would never end.
         let question = """
             select case size when 0 then ''::bytea

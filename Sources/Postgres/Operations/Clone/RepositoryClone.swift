@@ -88,7 +88,7 @@ struct RepositoryClone {
     }
 
     /// Settings and certificates are the source's present ones, as in any clone.
-    private func renewSettings(in subpath: String, _ session: Session) throws {
+    private func renewSettings(in subpath: String, _ session: Connection) throws {
         for name in try Files.list("\(directory)/\(subpath)") {
             let (relative, path) = (subpath + name, "\(directory)/\(subpath)\(name)")
             if Files.kind(of: path) == S_IFDIR, !PostgresFiles.directories.contains(relative) {

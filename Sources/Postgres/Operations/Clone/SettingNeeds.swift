@@ -6,7 +6,7 @@ internal import Supervision
 struct SettingNeeds {
     let plan: ClonePlan
     let instance: PostgresInstance
-    let source: Session
+    let source: Connection
 
     private static let preloads = ["shared", "session", "local"].map { $0 + "_preload_libraries" }
     private static let locales = ["lc_messages", "lc_monetary", "lc_numeric", "lc_time"]

@@ -26,12 +26,13 @@ struct ApplicationFunctions {
     ]
 
     /// Creates the functions if they are missing, which happens once in a cluster's life.
-    func bringFunctions(_ session: Session) throws(PostgresError) {
+    func reconcileFunctions(_ session: Connection) throws(PostgresError) {
         let known = "select to_regprocedure('matriarch.wait_for_lsn(pg_lsn, interval)') is not null"
         if try session.query(known, until: context.deadline).value == "t" { return }
         let template = context.instance.localParameters.merging(["dbname": "template1"]) { $1 }
         for statement in Self.functions {
-            _ = try Session.open(template, until: context.deadline).query(statement, until: context.deadline)
+            _ = try Connection.open(template, until: context.deadline).query(
+                statement, until: context.deadline)
         }
         // This database comes last, because its function shows that the template has one too.
         for statement in Self.functions { _ = try session.query(statement, until: context.deadline) }

@@ -20,31 +20,33 @@ struct Configure {
         let tls = TLSInstaller(context: context)
         // Commits may wait for the other settings, so those are applied even if this fails.
         let installed = Result { try tls.install(configuration, by: session) }
-        let result = try bring(session, in: context)
+        let result = try reconcile(session, in: context)
         try installed.get()
         try tls.awaitLoad()
         return result
     }
 
-    private func bring(_ session: Session, in context: OperationContext) throws -> PostgresOutcome.Result {
+    private func reconcile(_ session: Connection, in context: OperationContext) throws
+        -> PostgresOutcome.Result
+    {
         if configuration.isPrimary {
-            let lsn = try SyncCommit(context: context).bringPrimary(configuration, session)
+            let lsn = try SyncCommit(context: context).reconcilePrimary(configuration, session)
             try AccessRules.finish(configuration, in: context)
-            try Roles(context: context).bringRoles(session, configuration)
-            tryToBringSlots(session, configuration.slots, in: context)
+            try Roles(context: context).reconcileRoles(session, configuration)
+            tryToReconcileSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
             attempt(orWarn: "the functions for applications are missing") {
-                try ApplicationFunctions(context: context).bringFunctions(session)
+                try ApplicationFunctions(context: context).reconcileFunctions(session)
             }
-            do { try ReadOnlyMode(context: context, session: session).bring(configuration) } catch {
+            do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
                 context.note("disk_read_only_at is not applied to all roles and sessions: \(error)")
             }
             return .secured(at: lsn)
         }
-        try bringStandby(session, in: context)
+        try reconcileStandby(session, in: context)
         try AccessRules.finish(configuration, in: context)
-        tryToBringSlots(session, configuration.slots, in: context)
+        tryToReconcileSlots(session, configuration.slots, in: context)
         let kept = try KeptPasswords(configuration.credentials, session, until: context.deadline)
         if !context.verified.holds(kept) {
             // The password is tried now, while no client waits. Only the primary can correct a wrong one.
@@ -56,8 +58,8 @@ struct Configure {
 
     /// The previous cluster settings may refuse all logins. Then the current ones are loaded without a
     /// session, and the next attempt gets in.
-    private func openFirstSession(in context: OperationContext) throws -> Session {
-        do { return try Roles(context: context).openMendingSession(configuration.credentials) } catch {
+    private func openFirstSession(in context: OperationContext) throws -> Connection {
+        do { return try Roles(context: context).openRepairSession(configuration.credentials) } catch {
             let shared = ClusterSettingsFile(instance: context.instance)
             if let postmaster = Postmaster.find(context.instance), try shared.write(configuration.settings) {
                 try postmaster.signal(SIGHUP)
@@ -67,9 +69,10 @@ struct Configure {
     }
 
     /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
-    private func tryToBringSlots(_ session: Session, _ wanted: [String], in context: OperationContext) {
+    private func tryToReconcileSlots(_ session: Connection, _ wanted: [String], in context: OperationContext)
+    {
         attempt(orWarn: "a member may lack its replication slot") {
-            try PhysicalSlots(context: context).bringSlots(session, wanted)
+            try PhysicalSlots(context: context).reconcileSlots(session, wanted)
         }
     }
 
@@ -81,7 +84,7 @@ struct Configure {
         }
     }
 
-    private func bringStandby(_ session: Session, in context: OperationContext) throws {
+    private func reconcileStandby(_ session: Connection, in context: OperationContext) throws {
         let syncStandbys = ManagedSettings.syncStandbys(configuration.synchronousStandbys)
         let before = try SyncStandbysInForce(session, until: context.deadline)
         let reload = SettingsReload(context: context)

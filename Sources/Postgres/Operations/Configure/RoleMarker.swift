@@ -22,7 +22,7 @@ package enum RoleMarker {
     static func isMarker(_ comment: String?) -> Bool { comment?.hasPrefix(head) == true }
 
     /// For a session that has no access to the cluster's document.
-    static func isolatesApplications(by session: Session, until deadline: Deadline) throws(PostgresError)
+    static func isolatesApplications(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> Bool
     {
         let comments = try session.query(

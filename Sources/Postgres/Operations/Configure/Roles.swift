@@ -10,16 +10,18 @@ struct Roles {
 
     /// Opens a session for maintaining roles. On a primary it is in a database that the agent may stay in,
     /// and the agent's own role is repaired first if somebody has locked it out.
-    func openMendingSession(_ credentials: Credentials?) throws -> Session {
+    func openRepairSession(_ credentials: Credentials?) throws -> Connection {
         var session = try context.openSession()
         if Files.exists(instance.standbySignal) { return session }
         // The first primary of a standby cluster makes its role before pg_hba names it.
         if let credentials, session.user != credentials.adminRole,
             session.user == instance.localParameters["user"]
         {
-            try bring(credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
+            try reconcile(
+                credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         } else if let credentials, session.user != credentials.adminRole,
-            try bring(credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
+            try reconcile(
+                credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
                 "the role \(credentials.adminRole) was changed by hand: it may log in as superuser again")
@@ -34,22 +36,23 @@ struct Roles {
         }
     }
 
-    func bringRoles(_ session: Session, _ configuration: ManagedConfiguration) throws {
+    func reconcileRoles(_ session: Connection, _ configuration: ManagedConfiguration) throws {
         context.verified.note(configuration.credentials)
         let known = try attributes(of: configuration.credentials, session)
-        try bringOwnRoles(session, configuration.credentials, known)
+        try reconcileOwnRoles(session, configuration.credentials, known)
         try setOperatorPassword(session, configuration, known)
     }
 
     /// Repairs the agents' roles between two configurations.
-    func bringOwnRoles(_ session: Session, _ credentials: Credentials) throws {
-        try bringOwnRoles(session, credentials, try attributes(of: credentials, session))
+    func reconcileOwnRoles(_ session: Connection, _ credentials: Credentials) throws {
+        try reconcileOwnRoles(session, credentials, try attributes(of: credentials, session))
     }
 
-    private func bringOwnRoles(_ session: Session, _ credentials: Credentials, _ known: [String: Role]) throws
+    private func reconcileOwnRoles(_ session: Connection, _ credentials: Credentials, _ known: [String: Role])
+        throws
     {
-        try bring(credentials.adminRole, known, superuser: true, session)
-        try bring(credentials.replicationRole, known, superuser: false, session)
+        try reconcile(credentials.adminRole, known, superuser: true, session)
+        try reconcile(credentials.replicationRole, known, superuser: false, session)
         var failure: String?
         do {
             try grantRewind(session, credentials.replicationRole)
@@ -62,7 +65,7 @@ struct Roles {
                 + "privilege: \(error)"
         }
         context.note(failure, ifNewAbout: "rights")
-        try bringReplicationPassword(session, credentials)
+        try reconcileReplicationPassword(session, credentials)
     }
 
     private struct Role {
@@ -71,7 +74,7 @@ struct Roles {
         let comment: String?
     }
 
-    private func attributes(of credentials: Credentials, _ session: Session) throws -> [String: Role] {
+    private func attributes(of credentials: Credentials, _ session: Connection) throws -> [String: Role] {
         let rows = try session.query(
             """
             select rolname, shobj_description(oid, 'pg_authid'), rolsuper, rolreplication,
@@ -86,7 +89,7 @@ struct Roles {
 
     /// Whatever else the operator has done to that role stands.
     private func setOperatorPassword(
-        _ session: Session, _ configuration: ManagedConfiguration, _ known: [String: Role]
+        _ session: Connection, _ configuration: ManagedConfiguration, _ known: [String: Role]
     ) throws {
         let (credentials, marker) = (configuration.credentials, RoleMarker.text(configuration))
         let (role, before) = (credentials.operatorRole, known[credentials.adminRole]?.comment)
@@ -108,7 +111,7 @@ struct Roles {
     }
 
     /// Sets the replication role's options for this database, where they override all other stored settings.
-    private func shield(_ role: String, _ session: Session) throws {
+    private func shield(_ role: String, _ session: Connection) throws {
         let present = try session.query(
             """
             select unnest(setconfig) from pg_db_role_setting
@@ -123,7 +126,7 @@ struct Roles {
         }
     }
 
-    private func bringReplicationPassword(_ session: Session, _ credentials: Credentials) throws {
+    private func reconcileReplicationPassword(_ session: Connection, _ credentials: Credentials) throws {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
         let role = credentials.replicationRole
@@ -149,8 +152,8 @@ struct Roles {
 
     /// - Returns: whether anything had to be changed.
     @discardableResult
-    private func bring(
-        _ role: String, _ known: [String: Role], superuser: Bool, _ session: Session
+    private func reconcile(
+        _ role: String, _ known: [String: Role], superuser: Bool, _ session: Connection
     ) throws -> Bool {
         guard let format = Self.repair(known[role], superuser: superuser) else { return false }
         try alter(session, format, [role])
@@ -166,7 +169,7 @@ struct Roles {
     }
 
     /// Grants the functions with which pg_rewind reads from its source.
-    private func grantRewind(_ session: Session, _ role: String) throws {
+    private func grantRewind(_ session: Connection, _ role: String) throws {
         let functions = [
             "pg_catalog.pg_ls_dir(text, boolean, boolean)", "pg_catalog.pg_stat_file(text, boolean)",
             "pg_catalog.pg_read_binary_file(text)",
@@ -186,7 +189,7 @@ struct Roles {
     }
 
     /// Runs a statement that takes no parameters, with names and literals quoted by the server.
-    private func alter(_ session: Session, _ format: String, _ values: [String]) throws {
+    private func alter(_ session: Connection, _ format: String, _ values: [String]) throws {
         let placeholders = (0..<values.count).map { "$\($0 + 2)::text" }.joined(separator: ", ")
         let statement = try session.query(
             "select format($1::text, \(placeholders))", [format] + values, until: context.deadline
@@ -218,7 +221,7 @@ struct KeptPasswords: Hashable, Sendable {
     let password: String
     private let verifier: String?
 
-    init(_ credentials: Credentials, _ session: Session, until deadline: Deadline) throws(PostgresError) {
+    init(_ credentials: Credentials, _ session: Connection, until deadline: Deadline) throws(PostgresError) {
         password = credentials.replicationPassword
         verifier = try session.query(
             "select rolpassword from pg_authid where rolname = $1", [credentials.replicationRole],

@@ -9,7 +9,7 @@ struct SettingsReload {
     private static let reloadTimeout = Duration.seconds(3)
 
     /// Resets managed keys that ALTER SYSTEM has set, because it overrides every file.
-    func resetAutomaticSettings(_ session: Session, _ configuration: ManagedConfiguration) throws -> Bool {
+    func resetAutomaticSettings(_ session: Connection, _ configuration: ManagedConfiguration) throws -> Bool {
         let rows = try session.query(
             """
             select distinct lower(name) from pg_file_settings where sourcefile like '%/postgresql.auto.conf'
@@ -24,7 +24,7 @@ struct SettingsReload {
     }
 
     /// - Parameter keys: known setting names, which need no quotes.
-    func resetAutomatic(_ keys: [String], _ session: Session) throws {
+    func resetAutomatic(_ keys: [String], _ session: Connection) throws {
         let question = "select current_setting('allow_alter_system', true)"
         if try session.query(question, until: context.deadline).value == "off" {
             // Postgres then refuses to write the file, so the agent edits it.
@@ -39,7 +39,7 @@ struct SettingsReload {
     ///
     /// - Returns: a session that began after that one. The first may have seen the reload while the
     ///   postmaster was still signalling the others; this one could only begin when all had been signalled.
-    func awaitSyncStandbys(_ expected: String) throws -> Session {
+    func awaitSyncStandbys(_ expected: String) throws -> Connection {
         try awaitSyncStandbys(expected) { try context.openSession() }
         let session = try context.openSession()
         context.statusQuery.keep(session)
@@ -47,7 +47,7 @@ struct SettingsReload {
     }
 
     /// Waits until the session that `witness` returns shows this `synchronous_standby_names`.
-    func awaitSyncStandbys(_ expected: String, by witness: () throws -> Session) throws {
+    func awaitSyncStandbys(_ expected: String, by witness: () throws -> Connection) throws {
         var syncStandbys = ""
         try Deadline.poll(for: Self.reloadTimeout, every: .milliseconds(5)) {
             syncStandbys = try SyncStandbysInForce(try witness(), until: context.deadline).syncStandbys
@@ -62,7 +62,7 @@ struct SettingsReload {
 
     /// Errors in pg_hba leave the old rules in force. A line with a type was loaded, like `hostssl` while
     /// `ssl` is off, which has an error too.
-    func checkFiles(_ session: Session) throws {
+    func checkFiles(_ session: Connection) throws {
         let wrong = try session.query(
             "select line_number, error from pg_hba_file_rules where type is null limit 1",
             until: context.deadline)
@@ -86,7 +86,7 @@ struct SyncStandbysInForce: Hashable, Sendable {
     /// Any later reload may have brought another value and then the old one again.
     private let loaded: String
 
-    init(_ session: Session, until deadline: Deadline) throws(PostgresError) {
+    init(_ session: Connection, until deadline: Deadline) throws(PostgresError) {
         let row = try session.query(
             """
             select current_setting('synchronous_standby_names'), pg_postmaster_start_time(),

@@ -32,7 +32,7 @@ struct SyncCommit {
     /// Applies the settings of a primary, and returns when every process uses the synchronous standbys.
     ///
     /// - Returns: an LSN that is past everything acknowledged under an older `synchronous_standby_names`.
-    func bringPrimary(_ configuration: ManagedConfiguration, _ session: Session) throws -> LSN {
+    func reconcilePrimary(_ configuration: ManagedConfiguration, _ session: Connection) throws -> LSN {
         let syncStandbys = ManagedSettings.syncStandbys(configuration.synchronousStandbys)
         let placeholder = ManagedSettings.placeholderSyncStandbys
         let before = try SyncStandbysInForce(session, until: context.deadline)
@@ -71,20 +71,20 @@ struct SyncCommit {
         return try flushed(fresh)
     }
 
-    private func reload(_ session: Session) throws {
+    private func reload(_ session: Connection) throws {
         _ = try session.query("select pg_reload_conf()", until: context.deadline)
     }
 
     /// Reloads for a stricter `synchronous_commit`. The proof for the synchronous standbys stays valid,
     /// unless somebody else loaded another value meanwhile.
-    private func reloadOnceMore(_ session: Session, keeping proven: SyncStandbysInForce) throws {
+    private func reloadOnceMore(_ session: Connection, keeping proven: SyncStandbysInForce) throws {
         let isProven = try SyncStandbysInForce(session, until: context.deadline) == proven
         try reload(session)
         let now = try SyncStandbysInForce(try awaitReload(since: proven), until: context.deadline)
         if isProven, now.syncStandbys == proven.syncStandbys { context.verified.note(now) }
     }
 
-    func flushed(_ session: Session) throws -> LSN {
+    func flushed(_ session: Connection) throws -> LSN {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: context.deadline).value
         guard let lsn = text.flatMap({ LSN($0) }) else {
             throw PostgresError.refused(Self.doing, "the WAL flush position '\(text ?? "")' is not an LSN")
@@ -100,7 +100,7 @@ struct SyncCommit {
     /// Forced checkpoints would prove it too, but they are costly under heavy writes, and a checkpointer that
     /// is asked to hurry reads no settings until it is done.
     private func proveThatCommitsWait(
-        _ configuration: ManagedConfiguration, _ level: CommitLevel, _ session: Session, _ mustReload: Bool
+        _ configuration: ManagedConfiguration, _ level: CommitLevel, _ session: Connection, _ mustReload: Bool
     ) throws {
         // The probe connects before commits are blocked: they keep their sessions, and a full server refuses
         // logins.
@@ -134,7 +134,7 @@ struct SyncCommit {
     }
 
     /// On return, `probe` is the session whose commit waits.
-    private func commitUntilOneWaits(on probe: inout Session, seenBy watcher: Session) throws {
+    private func commitUntilOneWaits(on probe: inout Connection, seenBy watcher: Connection) throws {
         let limit = Deadline.after(Self.flagTimeout)
         while true {
             if try !comesBack(probe) {
@@ -151,7 +151,7 @@ struct SyncCommit {
     }
 
     /// Commits on `probe`. The session is of no more use if the commit does not return in time.
-    private func comesBack(_ probe: Session) throws -> Bool {
+    private func comesBack(_ probe: Connection) throws -> Bool {
         do throws(PostgresError) {
             _ = try probe.query(Self.emptyRecord, until: Deadline.after(Self.commitTimeout))
             return true
@@ -162,7 +162,9 @@ struct SyncCommit {
     }
 
     /// Whether the commit under way on `probe` waits for standbys; false when it came to its end instead.
-    private func isSeenWaiting(_ probe: Session, _ watcher: Session, until limit: Deadline) throws -> Bool {
+    private func isSeenWaiting(_ probe: Connection, _ watcher: Connection, until limit: Deadline) throws
+        -> Bool
+    {
         while !limit.isPast {
             let row = try watcher.query(
                 "select coalesce(wait_event, ''), state from pg_stat_activity where pid = $1",
@@ -175,7 +177,7 @@ struct SyncCommit {
         return false
     }
 
-    private func openProbe() throws(PostgresError) -> Session {
+    private func openProbe() throws(PostgresError) -> Connection {
         var parameters = instance.localParameters
         parameters["application_name"] = Self.probeName
         parameters["options"]? += SessionOptions.text(["synchronous_commit=on"])
@@ -183,7 +185,7 @@ struct SyncCommit {
     }
 
     /// Ends the probes that still wait, since nobody reads their answer.
-    private func dropProbes(_ session: Session) throws {
+    private func dropProbes(_ session: Connection) throws {
         _ = try session.query(
             """
             select pg_terminate_backend(pid) from pg_stat_activity
@@ -200,7 +202,7 @@ struct SyncCommit {
     ///
     /// - Parameter waitsForBacklog: false for a primary's first proof, which clients wait for.
     private func awaitSenders(
-        _ session: Session, _ standbys: ManagedConfiguration.SynchronousStandbys, waitsForBacklog: Bool
+        _ session: Connection, _ standbys: ManagedConfiguration.SynchronousStandbys, waitsForBacklog: Bool
     ) throws {
         let pids = try session.query("select pid from pg_stat_replication", until: context.deadline)
         let list = pids.firstColumn
@@ -231,9 +233,9 @@ struct SyncCommit {
 
     /// Returns the walsenders that are still behind when the timeout expires.
     private func sendersBehind(
-        _ session: Session, _ values: [String], after timeout: Duration = senderTimeout
+        _ session: Connection, _ values: [String], after timeout: Duration = senderTimeout
     ) throws -> [[String?]] {
-        var rows = Session.Rows()
+        var rows = Connection.Rows()
         try Deadline.poll(for: timeout, every: Self.pollInterval) {
             rows = try session.query(SynchronousSettings.sendersBehind, values, until: context.deadline)
             return rows.cells.isEmpty
@@ -250,7 +252,7 @@ struct SyncCommit {
     /// Chooses `synchronous_commit` from the user's files: `remote_apply` is respected, and anything below
     /// `on` is overruled.
     private func commitLevel(
-        _ configuration: ManagedConfiguration, _ session: Session
+        _ configuration: ManagedConfiguration, _ session: Connection
     ) throws -> CommitLevel {
         let rows = try session.query(SynchronousSettings.commitLevels, until: context.deadline).cells
         func describe(_ row: [String?]) -> String { "synchronous_commit = \(row[0] ?? "") (\(row[1] ?? ""))" }
@@ -319,7 +321,7 @@ struct SyncCommit {
     /// Waits until a new session shows that the settings were loaded anew.
     ///
     /// - Returns: a session that began when all others had been told.
-    private func awaitReload(since before: SyncStandbysInForce) throws -> Session {
+    private func awaitReload(since before: SyncStandbysInForce) throws -> Connection {
         let isReloaded = try Deadline.poll(for: Self.statementTimeout, every: Self.pollInterval) {
             try SyncStandbysInForce(try context.openSession(), until: context.deadline) != before
         }

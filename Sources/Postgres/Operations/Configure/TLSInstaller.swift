@@ -20,7 +20,7 @@ struct TLSInstaller {
     }
 
     /// Writes the files for a running Postgres, and asks it to load them if they are new.
-    func install(_ configuration: ManagedConfiguration, by session: Session) throws {
+    func install(_ configuration: ManagedConfiguration, by session: Connection) throws {
         try write(configuration, by: session)
         if Files.exists(files.unloaded) { try Postmaster.find(instance)?.signal(SIGHUP) }
     }
@@ -28,7 +28,7 @@ struct TLSInstaller {
     /// Issues and writes nothing when the files are right.
     ///
     /// - Parameter session: nil when Postgres is stopped.
-    private func write(_ configuration: ManagedConfiguration, by session: Session?) throws {
+    private func write(_ configuration: ManagedConfiguration, by session: Connection?) throws {
         guard let security = configuration.security else { return }
         let shared = Dictionary(configuration.settings.map { ($0.name, $0.value) }) { $1 }
         let own = OperatorTLS(instance, shared: shared)
@@ -99,7 +99,7 @@ struct TLSInstaller {
         }
     }
 
-    private func alter(_ changes: [(name: String, value: String?)], by session: Session?) throws {
+    private func alter(_ changes: [(name: String, value: String?)], by session: Connection?) throws {
         let question = "select current_setting('allow_alter_system', true)"
         for (name, value) in changes {
             if let session, try session.query(question, until: context.deadline).value != "off" {

@@ -58,7 +58,7 @@ struct Rewind {
     }
 
     /// - Returns: the lines of pg_rewind's output.
-    private func runRewind(from source: Session, isDryRun: Bool = false) throws -> [String] {
+    private func runRewind(from source: Connection, isDryRun: Bool = false) throws -> [String] {
         try RewindFilter.serving(source, in: instance.runtimeDirectory) { filter in
             let arguments =
                 [
@@ -94,7 +94,7 @@ struct Rewind {
 
     /// Asks the source itself too, because pg_rewind finds nothing to do while the source has no checkpoint
     /// on its timeline.
-    private func checkCheckpoint(_ session: Session) throws {
+    private func checkCheckpoint(_ session: Connection) throws {
         let row =
             try session.query(
                 """
@@ -115,7 +115,7 @@ struct Rewind {
     }
 
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
-    private func checkSourceFiles(_ session: Session) throws {
+    private func checkSourceFiles(_ session: Connection) throws {
         let question = SourceFiles.openingAll(major: session.version.major)
         do { _ = try session.query(question, until: Deadline.after(.seconds(60))) } catch {
             throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")

@@ -16,18 +16,18 @@ final class RewindFilter: @unchecked Sendable {
     private static let mostMessageBytes = 16 << 20
     private static let flushBytes = 64 << 10
 
-    private let source: Session
+    private let source: Connection
     private let stop = Cancellation()
     private var client: Int32 = -1
     private var output: [UInt8] = []
     private var statements: [String: String] = [:]
     private var bound: (statement: String, values: [String?], isBinary: Bool) = ("", [], false)
 
-    private init(_ source: Session) { self.source = source }
+    private init(_ source: Connection) { self.source = source }
 
     /// Serves one connection while `body` runs, which gets the connection string.
     static func serving<Result>(
-        _ source: Session, in directory: String, _ body: (String) throws -> Result
+        _ source: Connection, in directory: String, _ body: (String) throws -> Result
     ) throws -> Result {
         let path = "\(directory)/.s.PGSQL.\(port)"
         let listener = try Sockets.listen(on: .unix(path), mode: 0o600)

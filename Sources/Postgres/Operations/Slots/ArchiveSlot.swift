@@ -4,7 +4,7 @@ internal import Supervision
 /// (docs/internals/archive.md: Archiving).
 struct ArchiveSlot {
     let context: OperationContext
-    let session: Session
+    let session: Connection
 
     /// The slot of a member always ends in a hash, so no member's is called so.
     static let name = "matriarch_archive"

@@ -44,7 +44,7 @@ struct FetchSlots {
     ///
     /// Without that snapshot a decoder waits for all transactions of that moment to end, and skips those that
     /// commit meanwhile.
-    private func read(_ name: String, _ session: Session) throws -> (SlotState, [UInt8]?) {
+    private func read(_ name: String, _ session: Connection) throws -> (SlotState, [UInt8]?) {
         let path = "pg_replslot/\(name)/state"
         for _ in 0..<Self.readAttempts {
             let slot = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
@@ -63,7 +63,7 @@ struct FetchSlots {
         throw PostgresError.refused("reading \(path)", "the slot advances too fast to be copied")
     }
 
-    private func file(_ path: String, _ session: Session, limit: Int) throws -> [UInt8]? {
+    private func file(_ path: String, _ session: Connection, limit: Int) throws -> [UInt8]? {
         let bytes = try session.bytes(
             "select pg_read_binary_file($1, 0, $2, true)", [path, String(limit)],
             until: Deadline.after(Self.sourceTimeout))

@@ -39,7 +39,7 @@ package struct FormerSlots {
     ///
     /// Where the standbys have other names as members, their slots go when there are as many members as
     /// unused slots.
-    func dropUnneeded(_ session: Session, _ goals: [SlotGoal], in context: OperationContext) throws {
+    func dropUnneeded(_ session: Connection, _ goals: [SlotGoal], in context: OperationContext) throws {
         let marked = try Files.list(directory).filter { Files.exists(markFile($0)) }
         if marked.isEmpty { return }
         let rows = try session.query(

@@ -9,7 +9,7 @@ struct MaintainSlots {
     ///
     /// - Parameter found: the slots that exist afterwards, also when the round failed in part.
     func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
-        let session = try Roles(context: context).openMendingSession(context.verified.credentials)
+        let session = try Roles(context: context).openRepairSession(context.verified.credentials)
         try PhysicalSlots(context: context).maintainPhysical(session, care.physical)
         let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
         var failure: (any Error)?
@@ -25,7 +25,7 @@ struct MaintainSlots {
                 try SlotCopies(context: context).maintainSlotCopies(session, care)
             } else if let credentials = context.verified.credentials {
                 // A password that was changed by hand would keep new connections out.
-                try Roles(context: context).bringOwnRoles(session, credentials)
+                try Roles(context: context).reconcileOwnRoles(session, credentials)
             }
             try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
         } catch { failure = error }

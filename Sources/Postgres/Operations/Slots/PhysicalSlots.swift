@@ -17,7 +17,7 @@ struct PhysicalSlots {
 
     /// Makes exactly the wanted slots exist, each with WAL reserved, and drops our other slots. The hold
     /// for the archive goes with the last other member, because no round would advance it any more.
-    func bringSlots(_ session: Session, _ wanted: [String]) throws {
+    func reconcileSlots(_ session: Connection, _ wanted: [String]) throws {
         var present: Set<String> = []
         for slot in try ownSlots(session) {
             if wanted.contains(slot.name), !slot.isLost {
@@ -29,7 +29,7 @@ struct PhysicalSlots {
         for name in wanted where !present.contains(name) { try create(session, name) }
     }
 
-    func maintainPhysical(_ session: Session, _ goals: [SlotGoal]) throws {
+    func maintainPhysical(_ session: Connection, _ goals: [SlotGoal]) throws {
         let slots = try ownSlots(session)
         for goal in goals {
             // The slot is missing if the session broke while it was being recreated.
@@ -46,7 +46,7 @@ struct PhysicalSlots {
         }
     }
 
-    private func move(_ session: Session, _ slot: Slot, to reached: LSN, _ goal: SlotGoal) throws {
+    private func move(_ session: Connection, _ slot: Slot, to reached: LSN, _ goal: SlotGoal) throws {
         if slot.keepsRows, goal.streamsElsewhere, try renew(session, slot, for: reached) { return }
         guard let restart = slot.restart, reached > restart else { return }
         _ = try session.query(
@@ -58,7 +58,7 @@ struct PhysicalSlots {
     /// first, so that nothing is lost that the standby still needs.
     ///
     /// - Returns: false when a new slot would not reserve WAL from early enough.
-    private func renew(_ session: Session, _ slot: Slot, for reached: LSN) throws -> Bool {
+    private func renew(_ session: Connection, _ slot: Slot, for reached: LSN) throws -> Bool {
         let probe = "matriarch_renewal"
         let hold = "select lsn from pg_create_physical_replication_slot($1, true, true)"
         let begin: LSN?
@@ -79,7 +79,7 @@ struct PhysicalSlots {
         return isEarlyEnough
     }
 
-    private func ownSlots(_ session: Session) throws -> [Slot] {
+    private func ownSlots(_ session: Connection) throws -> [Slot] {
         try session.query(
             """
             select slot_name, coalesce(wal_status, ''), active_pid, restart_lsn, xmin
@@ -97,12 +97,12 @@ struct PhysicalSlots {
 
     /// The slot reserves WAL at once. Otherwise it would keep nothing until its standby connects, and could
     /// not be advanced.
-    private func create(_ session: Session, _ name: String) throws {
+    private func create(_ session: Connection, _ name: String) throws {
         _ = try session.query(
             "select pg_create_physical_replication_slot($1, true)", [name], until: context.deadline)
     }
 
-    private func drop(_ session: Session, _ slot: Slot) throws {
+    private func drop(_ session: Connection, _ slot: Slot) throws {
         if let activePID = slot.activePID {
             _ = try session.query(
                 "select pg_terminate_backend($1::int, 5000)", [activePID], until: context.deadline)

@@ -12,14 +12,14 @@ package struct SlotCopies {
     private static let applicationName = "matriarchd-slots"
     private static let advanceTimeout = Duration.seconds(30)
 
-    func openLongSession(database: String? = nil) throws(PostgresError) -> Session {
+    func openLongSession(database: String? = nil) throws(PostgresError) -> Connection {
         var parameters = instance.localParameters
         parameters["application_name"] = Self.applicationName
         guard let database else { return try instance.openSession(with: parameters, until: context.deadline) }
-        return try Session.open(parameters, inOneOf: [database], until: context.deadline)
+        return try Connection.open(parameters, inOneOf: [database], until: context.deadline)
     }
 
-    func maintainSlotCopies(_ session: Session, _ care: SlotCare) throws {
+    func maintainSlotCopies(_ session: Connection, _ care: SlotCare) throws {
         var record = try SlotRecord.read(instance)
         let hadCopies = !record.copies.isEmpty
         for slot in try SlotInventory(context: context).standbySlots(session)
@@ -47,7 +47,7 @@ package struct SlotCopies {
         if let failure { throw failure }
     }
 
-    func dropSlotCopy(_ session: Session, _ name: String) throws(PostgresError) {
+    func dropSlotCopy(_ session: Connection, _ name: String) throws(PostgresError) {
         try endUser(of: name, session)
         _ = try session.query(
             """
@@ -56,7 +56,7 @@ package struct SlotCopies {
             """, [name], until: context.deadline)
     }
 
-    func endUser(of slot: String, _ session: Session) throws(PostgresError) {
+    func endUser(of slot: String, _ session: Connection) throws(PostgresError) {
         _ = try session.query(
             """
             select pg_terminate_backend(active_pid, 5000) from pg_replication_slots
@@ -71,10 +71,10 @@ package struct SlotCopies {
     /// - Returns: the error of the first slot that could not be advanced; the others are still tried.
     func advance(_ steps: [SlotCare.Advance], until limit: Deadline? = nil) -> PostgresError? {
         var failure: PostgresError?
-        var open: (database: String, session: Session)?
+        var open: (database: String, session: Connection)?
         for step in steps.sorted(by: { ($0.database, $0.slot) < ($1.database, $1.slot) }) {
             do throws(PostgresError) {
-                let session: Session
+                let session: Connection
                 if let open, open.database == step.database {
                     session = open.session
                 } else {
@@ -105,7 +105,7 @@ package struct SlotCopies {
     package static func list(_ names: [String]) -> String { SlotList.abridged(names).joined(separator: ", ") }
 
     /// Turns the slot copies into this primary's own slots.
-    func releaseSlotCopies(_ session: Session) throws {
+    func releaseSlotCopies(_ session: Connection) throws {
         var record = try SlotRecord.read(instance)
         if record.copies.isEmpty { return }
         for name in record.unproven { try dropSlotCopy(session, name) }

@@ -11,7 +11,7 @@ struct SlotInventory {
         from pg_get_replication_slots() where slot_type = 'logical' and not temporary
         """
 
-    func slotReport(_ session: Session, isStandby: Bool) throws -> SlotReport {
+    func slotReport(_ session: Connection, isStandby: Bool) throws -> SlotReport {
         guard isStandby else {
             var report = try primarySlots(session, until: context.deadline)
             report.oldestLog = try oldestWAL(session)
@@ -26,7 +26,7 @@ struct SlotInventory {
     }
 
     /// The logical slots here, with what is known of those that are copies. Every synced slot is a copy.
-    func standbySlots(_ session: Session, isPromoted: Bool = false) throws -> [LogicalSlot] {
+    func standbySlots(_ session: Connection, isPromoted: Bool = false) throws -> [LogicalSlot] {
         let copies = try SlotRecord.read(context.instance).copies
         return try logicalSlots(session, isStandby: !isPromoted, until: context.deadline).map { slot in
             var slot = slot
@@ -38,7 +38,7 @@ struct SlotInventory {
 
     /// Reads the catalog horizons held for standbys first, and the slots afterwards, because only a slot that
     /// was read later proves a copy.
-    func primarySlots(_ session: Session, until limit: Deadline) throws -> SlotReport {
+    func primarySlots(_ session: Connection, until limit: Deadline) throws -> SlotReport {
         let era = try session.query(
             """
             select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) || '/'
@@ -61,7 +61,7 @@ struct SlotInventory {
 
     /// Segment names have a fixed length, so without the timeline the least name is the oldest. Recycled
     /// segments have later names.
-    func oldestWAL(_ session: Session) throws -> LSN? {
+    func oldestWAL(_ session: Connection) throws -> LSN? {
         let row = try session.query(
             """
             select min(substr(name, 9)), pg_size_bytes(current_setting('wal_segment_size'))
@@ -76,7 +76,7 @@ struct SlotInventory {
 
     /// Columns that older versions lack are read through JSON. A slot that is being created is left out.
     private func logicalSlots(
-        _ session: Session, isStandby: Bool, until limit: Deadline
+        _ session: Connection, isStandby: Bool, until limit: Deadline
     ) throws -> [LogicalSlot] {
         try session.query(
             """

@@ -13,7 +13,7 @@ struct SlotPromotion {
     ///
     /// Runs before the promotion, while no consumer can connect, and after it, for synced slots and for WAL
     /// that was not replayed yet. The promotion goes on whatever fails here.
-    func settleSlotCopies(_ session: Session, _ list: SlotList?) {
+    func settleSlotCopies(_ session: Connection, _ list: SlotList?) {
         do {
             let isPromoted = !Files.exists(context.instance.standbySignal)
             let copies = try SlotInventory(context: context).standbySlots(session, isPromoted: isPromoted)
@@ -39,14 +39,14 @@ struct SlotPromotion {
         }
     }
 
-    private func drop(_ names: [String], _ session: Session, _ reason: String) throws {
+    private func drop(_ names: [String], _ session: Connection, _ reason: String) throws {
         for name in names { try SlotCopies(context: context).dropSlotCopy(session, name) }
         if !names.isEmpty {
             context.note("the logical slots \(SlotCopies.list(names)) are dropped: \(reason)")
         }
     }
 
-    private func catchUp(_ steps: [SlotCare.Advance], _ session: Session) throws {
+    private func catchUp(_ steps: [SlotCare.Advance], _ session: Connection) throws {
         let end = try session.query("select pg_last_wal_replay_lsn()", until: context.deadline).value ?? "0/0"
         // A consumer that has passed the end of the old timeline is left alone.
         let behind = try session.query(
@@ -64,7 +64,7 @@ struct SlotPromotion {
 
     /// On a primary, advancing a failover slot waits for `synchronized_standby_slots`, and no standby follows
     /// yet. The primary's first round sets it again.
-    private func prepareCatchUp(after list: SlotList?, _ session: Session) throws {
+    private func prepareCatchUp(after list: SlotList?, _ session: Connection) throws {
         let copies = try SlotInventory(context: context).standbySlots(session).filter { $0.copy != nil }
         var record = try SlotRecord.read(context.instance)
         for slot in copies { record.note(slot.name, provenIn: slot.copy?.provenIn) }

@@ -17,7 +17,7 @@ struct SlotSettings {
     /// A failure is reported once, and does not keep the round from the slots themselves.
     ///
     /// - Parameter standbys: those that stream from this primary; nil on a standby.
-    func maintainSlotSettings(_ session: Session, standbys: [SlotCare.Standby]?) {
+    func maintainSlotSettings(_ session: Connection, standbys: [SlotCare.Standby]?) {
         var failure: String?
         do {
             let hasCopies = try standbys == nil && !SlotRecord.read(instance).copies.isEmpty
@@ -43,7 +43,7 @@ struct SlotSettings {
     }
 
     /// Turns the feedback off and on again, which makes the primary forget this standby's `catalog_xmin`.
-    func renewFeedback(_ session: Session) throws {
+    func renewFeedback(_ session: Connection) throws {
         let overrides = SettingOverrides(instance: instance, session: session, deadline: context.deadline)
         try overrides.adapt(Self.feedback, off: "off") { _ in "off" }
         Deadline.pause(Self.feedbackGap)
@@ -51,7 +51,7 @@ struct SlotSettings {
     }
 
     /// Clears `synchronized_standby_slots` until the next round.
-    func suspendStandbySlots(_ session: Session) throws {
+    func suspendStandbySlots(_ session: Connection) throws {
         try SettingOverrides(instance: instance, session: session, deadline: context.deadline)
             .adapt(Self.standbySlots, off: "") { _ in "" }
     }

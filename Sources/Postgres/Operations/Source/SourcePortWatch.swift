@@ -106,7 +106,7 @@ final class SourcePortWatch: Sendable {
     }
 
     private func run() {
-        var local: Session?
+        var local: Connection?
         // The WAL receiver that is known to stream from a standby.
         var cascaded: Int32?
         while let plan = nextPlan() {
@@ -131,7 +131,7 @@ final class SourcePortWatch: Sendable {
         }
     }
 
-    private func findStream(from hosts: [Upstream], _ local: Session) throws -> Stream? {
+    private func findStream(from hosts: [Upstream], _ local: Connection) throws -> Stream? {
         let question = "select pid, sender_host, sender_port from pg_stat_wal_receiver"
         guard let row = try local.query(question, until: Deadline.after(Self.answerTimeout)).first,
             let upstream = hosts.first(where: { $0.address == row[1] && String($0.port) == row[2] }),
@@ -143,7 +143,7 @@ final class SourcePortWatch: Sendable {
     /// Returns at the next lapse.
     ///
     /// - Returns: whether the host was a primary of this cluster's system.
-    private func watch(_ upstream: Upstream, _ plan: SourceSurvey, _ local: Session) throws -> Bool {
+    private func watch(_ upstream: Upstream, _ plan: SourceSurvey, _ local: Connection) throws -> Bool {
         guard let (address, receiver) = try logIn(at: upstream, plan, local) else { return false }
         while isUnbroken, receiver?.waitUntilGone(until: Deadline.after(Self.interval * 5)) == false {
             noteKnown()
@@ -168,7 +168,7 @@ final class SourcePortWatch: Sendable {
     /// Notes where the primary is, and stays logged in for a while, since a new stream may end at once.
     ///
     /// - Returns: nil if it is no primary of this system, and no receiver if the login has ended first.
-    private func logIn(at upstream: Upstream, _ plan: SourceSurvey, _ local: Session) throws
+    private func logIn(at upstream: Upstream, _ plan: SourceSurvey, _ local: Connection) throws
         -> (address: SocketAddress, receiver: ProcessHandle?)?
     {
         let (_, session, server) = try SurveySource.ask(upstream, from: instance)

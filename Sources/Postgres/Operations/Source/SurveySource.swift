@@ -9,7 +9,7 @@ struct SurveySource {
     let context: OperationContext
     private var instance: PostgresInstance { context.instance }
 
-    typealias Answer = (upstream: Upstream, session: Session, server: SourceView.Server)
+    typealias Answer = (upstream: Upstream, session: Connection, server: SourceView.Server)
     private static let timeout = Duration.seconds(3)
     private var deadline: Deadline { Deadline.after(Self.timeout) }
 
@@ -104,7 +104,7 @@ struct SurveySource {
         return (upstream, session, server)
     }
 
-    private func forks(of timeline: Timeline, _ session: Session) throws -> [TimelineFork] {
+    private func forks(of timeline: Timeline, _ session: Connection) throws -> [TimelineFork] {
         guard timeline > 1 else { return [] }
         do {
             let text = try session.command("TIMELINE_HISTORY \(timeline)", until: deadline).first?.last
@@ -117,7 +117,7 @@ struct SurveySource {
     }
 
     /// The source's manager may have dropped the slot, and a new primary there lacks it.
-    private func makeSlot(_ name: String, _ session: Session) throws(PostgresError) {
+    private func makeSlot(_ name: String, _ session: Connection) throws(PostgresError) {
         do {
             _ = try session.command("CREATE_REPLICATION_SLOT \(name) PHYSICAL RESERVE_WAL", until: deadline)
         } catch {
@@ -178,7 +178,7 @@ struct SurveySource {
     }
 
     /// PostgreSQL 14 records the version for collations only.
-    private static func mismatch(by session: Session) throws(PostgresError) -> String? {
+    private static func mismatch(by session: Connection) throws(PostgresError) -> String? {
         let question = """
             select d.datname, coalesce(to_jsonb(d) ->> 'datcollversion', c.collversion) from pg_database d
             left join pg_collation c on c.collprovider = 'c' and not to_jsonb(d) ? 'datcollversion'

@@ -15,7 +15,7 @@ struct FetchWAL {
 
     func run() throws {
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
-        try bringHistories()
+        try fetchHistories()
         try ClosedStandby(instance: context.instance).forget()
         let control = try ControlData.read(context.instance)
         let fetcher = WALFetcher(
@@ -53,7 +53,7 @@ struct FetchWAL {
         }
     }
 
-    private func bringHistories() throws {
+    private func fetchHistories() throws {
         guard plan.end.timeline < plan.source.timeline else { return }
         let session = try context.openSession(at: plan.source)
         // The newest comes first: Postgres looks only as far as the sequence is unbroken.

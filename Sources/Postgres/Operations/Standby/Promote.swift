@@ -70,7 +70,7 @@ struct Promote {
 
     /// The server must be unable to acknowledge commits before it can write. Its own synchronous standbys are
     /// set after the promotion.
-    private func checkPlaceholder(_ session: Session, _ doing: String) throws {
+    private func checkPlaceholder(_ session: Connection, _ doing: String) throws {
         let syncStandbys = try session.query(
             "select current_setting('synchronous_standby_names')", until: Deadline.after(.seconds(5))
         ).value
@@ -83,7 +83,7 @@ struct Promote {
 
     /// Waits for the promotion. Postgres first replays all received WAL, which may have been acknowledged.
     private func awaitPromotion(
-        _ session: Session, from end: LSN, _ doing: String, in context: OperationContext
+        _ session: Connection, from end: LSN, _ doing: String, in context: OperationContext
     ) throws {
         var (nextSweep, nextProgress) = (
             Deadline.after(RunningStandby.sessionTimeout), Deadline.after(Self.progressInterval)
@@ -109,7 +109,9 @@ struct Promote {
     }
 
     /// Reads from Postgres's own history file which timeline the server is on and where it left its parent.
-    private func promoted(_ session: Session, in context: OperationContext) throws -> PostgresOutcome.Result {
+    private func promoted(_ session: Connection, in context: OperationContext) throws
+        -> PostgresOutcome.Result
+    {
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
         let name = try session.query(
             "select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8)", until: Deadline.after(.seconds(5))

@@ -35,7 +35,7 @@ struct RunningStandby {
     }
 
     /// A query that conflicts with replay would hold it up until it ends, and a promotion with it.
-    func endClientSessions(_ session: Session) throws {
+    func endClientSessions(_ session: Connection) throws {
         _ = try session.query(
             """
             select pg_terminate_backend(pid) from pg_stat_activity

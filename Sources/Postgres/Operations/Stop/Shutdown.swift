@@ -48,7 +48,7 @@ struct Shutdown {
         }
     }
 
-    private func replicas(until limit: Deadline) throws(PostgresError) -> Session.Rows {
+    private func replicas(until limit: Deadline) throws(PostgresError) -> Connection.Rows {
         let question = "select pid, application_name from pg_stat_replication"
         // Clients are waiting already. The open session spares them a login, unless somebody has ended it.
         if let rows = try? context.statusQuery.connected(until: limit).query(question, until: limit) {

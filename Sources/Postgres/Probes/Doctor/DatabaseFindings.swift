@@ -11,7 +11,8 @@ extension PostgresInstance {
     private static let doctorsTour = Mutex(DatabaseTour())
 
     /// Collects findings for `matriarch doctor`. Databases with unlogged tables come first.
-    func databaseFindings(_ session: Session, until deadline: Deadline) throws(PostgresError) -> [Finding] {
+    func databaseFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> [Finding]
+    {
         let all = try databases(session, until: deadline)
         let isPrimary = !Files.exists(standbySignal)
         let first = isPrimary ? Set(all.filter(hasUnloggedRelations).map(\.name)) : []
@@ -37,7 +38,7 @@ extension PostgresInstance {
     typealias Database = (oid: String, name: String)
 
     /// Templates are left out, because a session in one keeps users from creating a database from it.
-    func databases(_ session: Session, until deadline: Deadline) throws(PostgresError) -> [Database] {
+    func databases(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> [Database] {
         let question = """
             select oid, datname from pg_database
             where datallowconn and not datistemplate and datconnlimit <> -2 order by datname
@@ -66,7 +67,7 @@ extension PostgresInstance {
         parameters["options"]? += SessionOptions.text(["lock_timeout=200ms"])
         let left = tour.run(names, until: deadline - Self.timeForOne) { name in
             do throws(PostgresError) {
-                let session = try Session.open(parameters, inOneOf: [name], until: deadline)
+                let session = try Connection.open(parameters, inOneOf: [name], until: deadline)
                 findings += try HealthQuestion.findings(questions, by: session, until: deadline)
             } catch {
                 let severity = error.isDamage ? Finding.Severity.warning : .note

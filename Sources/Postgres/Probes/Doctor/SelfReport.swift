@@ -2,7 +2,7 @@ internal import Platform
 public import Supervision
 
 /// A question to a running Postgres about what will hurt one day. It answers with a row for each thing that
-/// is wrong: what, and the command that mends it.
+/// is wrong: what, and the command that repairs it.
 struct HealthQuestion {
     let subject: String
     let severity: Finding.Severity
@@ -16,7 +16,7 @@ struct HealthQuestion {
         + logins
 
     static func findings(
-        _ questions: [HealthQuestion], by session: Session, until deadline: Deadline
+        _ questions: [HealthQuestion], by session: Connection, until deadline: Deadline
     ) throws(PostgresError) -> [Finding] {
         var findings: [Finding] = []
         for question in questions where session.version.has(question.needs) {
@@ -129,7 +129,7 @@ extension PostgresInstance {
     }
 
     /// A library that a role or a database loads at login, and that this member lacks, keeps them out here.
-    private func libraryFindings(_ session: Session, until deadline: Deadline) throws(PostgresError)
+    private func libraryFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError)
         -> [Finding]
     {
         let question = """

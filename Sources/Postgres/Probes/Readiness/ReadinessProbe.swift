@@ -25,10 +25,10 @@ public final class ReadinessProbe: Sendable {
         var dueAt = Instant.zero
         var pause = ReadinessProbe.firstPause
         var postmaster: ProcessTable.Entry.Name?
-        var clients = ClientProof()
-        var libraries = LibraryProof()
-        var start = StartProof()
-        var checksums = ChecksumProof()
+        var clients = ClientCheck()
+        var libraries = LibraryCheck()
+        var start = StartCheck()
+        var checksums = ChecksumCheck()
         var workingSources: [MemberID] = []
     }
 
@@ -121,8 +121,8 @@ public final class ReadinessProbe: Sendable {
         }
         if isThorough { memory.start.forget() }
         if isThorough || plan.changedAt != before.request.plan?.changedAt { memory.clients.forget() }
-        if plan.own != before.request.plan?.own { memory.clients = ClientProof() }
-        if postmaster.entry.name != before.postmaster { memory.checksums = ChecksumProof() }
+        if plan.own != before.request.plan?.own { memory.clients = ClientCheck() }
+        if postmaster.entry.name != before.postmaster { memory.checksums = ChecksumCheck() }
         var report = round(plan, postmaster, &memory)
         if report?.isFlawless == false {
             Deadline.pause(Self.confirmation)
@@ -145,7 +145,7 @@ public final class ReadinessProbe: Sendable {
         -> ReadinessReport?
     {
         var report = ReadinessReport(takenAt: BootClock.now())
-        var (server, opened): (ServerFacts?, Session?)
+        var (server, opened): (ServerFacts?, Connection?)
         do throws(PostgresError) {
             let session = try instance.openSession(
                 with: instance.quietParameters, until: Deadline.after(Self.timeout))
@@ -155,13 +155,13 @@ public final class ReadinessProbe: Sendable {
             try memory.libraries.run(facts, session, on: plan.own.member, at: instance, &report)
         } catch {
             if error.state?.category == "57" { return nil }
-            report.faults.append(ClientProof.fault(of: error, plan.own.member))
+            report.faults.append(ClientCheck.fault(of: error, plan.own.member))
         }
         memory.checksums.run(plan, opened, under: postmaster, &report)
-        ClientProof.tryRules(plan, at: instance, &report)
+        ClientCheck.tryRules(plan, at: instance, &report)
         memory.start.run(server, on: plan.own.member, at: instance, &report)
-        SpaceProof.run(at: instance, stateDirectory: stateDirectory, &report)
-        if plan.triesProxy, let proxy { ClientProof.tryProxy(at: proxy, on: plan.own.member, &report) }
+        SpaceCheck.run(at: instance, stateDirectory: stateDirectory, &report)
+        if plan.triesProxy, let proxy { ClientCheck.tryProxy(at: proxy, on: plan.own.member, &report) }
         trySources(plan.sources, &memory.workingSources, &report)
         return report
     }
@@ -211,7 +211,7 @@ extension Upstream {
         _ = try firstAcceptedPassword { password throws(PostgresError) in
             let all = parameters.merging(["password": password]) { $1 }
             let deadline = Deadline.after(ReadinessProbe.timeout)
-            _ = try Session.open(all, inOneOf: databases ?? ["replication"], until: deadline)
+            _ = try Connection.open(all, inOneOf: databases ?? ["replication"], until: deadline)
         }
     }
 }

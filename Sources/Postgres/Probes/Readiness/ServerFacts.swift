@@ -37,7 +37,7 @@ struct ServerFacts {
         where line ~ '^((session|local)_preload_libraries|default_transaction_read_only)=' limit 1000
         """
 
-    init(_ session: Session) throws(PostgresError) {
+    init(_ session: Connection) throws(PostgresError) {
         func settings(_ question: String) throws(PostgresError) -> [Setting] {
             try session.query(question, until: Deadline.after(ReadinessProbe.timeout)).cells.map {
                 Setting(name: $0[0] ?? "", value: $0[1] ?? "", origin: $0[2] ?? "", isGeneral: $0[3] == "t")

@@ -201,7 +201,7 @@ final class Instance {
     }
 
     /// A session that sees table t as it is now, and keeps seeing it.
-    func openReader(as application: String = "reader") throws -> Session {
+    func openReader(as application: String = "reader") throws -> Connection {
         _ = try waitFor("the table is there") { try? sql("select count(*) from t") }
         let reader = try openRemote(
             "postgres", Self.credentials.operatorPassword, ["application_name": application])
@@ -263,17 +263,17 @@ final class Instance {
         try open().query(statement, until: Deadline.after(.seconds(30))).value
     }
 
-    func open(_ changes: [String: String] = [:]) throws -> Session {
+    func open(_ changes: [String: String] = [:]) throws -> Connection {
         var parameters = postgres.clientParameters.merging(changes) { $1 }
         // As people find their tables; the agent looks nowhere but in pg_catalog.
         parameters["options"]? += " -c search_path=public"
-        return try Session.open(parameters, until: Deadline.after(.seconds(10)))
+        return try Connection.open(parameters, until: Deadline.after(.seconds(10)))
     }
 
     /// Takes all sessions but so many, for as long as they are kept.
-    func takeSessions(leaving free: Int) throws -> [Session] {
+    func takeSessions(leaving free: Int) throws -> [Connection] {
         let most = try #require(try sql("show max_connections").flatMap { Int($0) })
-        var sessions: [Session] = []
+        var sessions: [Connection] = []
         _ = try waitFor("all sessions are taken", every: .milliseconds(1)) {
             if let session = try? open() { sessions.append(session) }
             return sessions.count == most ? true : nil
@@ -289,7 +289,9 @@ final class Instance {
 
     /// As an application: a role with a password over TCP, without the agent's options, under which a commit
     /// waits for nobody.
-    func openRemote(_ role: String, _ password: String, _ changes: [String: String] = [:]) throws -> Session {
+    func openRemote(_ role: String, _ password: String, _ changes: [String: String] = [:]) throws
+        -> Connection
+    {
         let remote = ["host": "127.0.0.1", "user": role, "password": password, "options": ""]
         return try open(remote.merging(changes) { $1 })
     }

@@ -4,7 +4,7 @@ import Consensus
 ///
 /// A stopped server can't be asked. So this leader must have seen the primary run before that record, and
 /// must not have lost sight of the source since.
-struct ShutdownProof: Sendable {
+struct ShutdownCheck: Sendable {
     /// The most time between two looks that still counts as watching.
     private static let longestPause = Duration.seconds(15)
 

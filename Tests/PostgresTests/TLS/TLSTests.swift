@@ -213,7 +213,7 @@ import Testing
 
     @Test func theAuthorityHasTheSameBytesEverywhere() throws {
         let certificate = try ClusterAuthority(key: "first").certificate()
-        try expectSnapshot(certificate, at: "Snapshots/authority.crt")
+        try expectSnapshot(certificate, at: "../Snapshots/authority.crt")
         #expect(try ClusterAuthority(key: "first", former: ["older"]).certificate() == certificate)
         #expect(try ClusterAuthority(key: "second").certificate() != certificate)
     }

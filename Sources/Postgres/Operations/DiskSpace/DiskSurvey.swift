@@ -5,7 +5,7 @@ struct DiskSurvey {
     let before: DiskContents
     let now: DiskContents
     let context: OperationContext
-    let session: Session
+    let session: Connection
 
     /// Anything smaller, in size or in growth, is left out.
     private static let leastBytes: Int64 = 1 << 20
@@ -45,7 +45,7 @@ struct DiskSurvey {
                 until: context.deadline
             ).value
         else { return nil }
-        let there = try Session.open(
+        let there = try Connection.open(
             context.instance.localParameters, inOneOf: [database], until: context.deadline)
         let name = try there.query(
             """

@@ -3,7 +3,7 @@ internal import Supervision
 
 /// The check `space`: no file system that Postgres or the agent writes to is at its end, in bytes or inodes.
 /// `disk_read_only_at` acts much earlier, but only on the disks with data.
-enum SpaceProof {
+enum SpaceCheck {
     private static let leastInodes: UInt64 = 32
     /// Two WAL segments of the usual size.
     private static let leastDataBytes: UInt64 = 32 << 20

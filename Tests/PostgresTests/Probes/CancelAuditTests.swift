@@ -56,7 +56,7 @@ private func auditSessions() throws {
 
 /// A session over TCP, and its port as the server sees it.
 private struct Client {
-    let session: Session
+    let session: Connection
     let port: UInt16
 
     init(_ instance: Instance) throws {

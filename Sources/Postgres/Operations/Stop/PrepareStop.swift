@@ -3,7 +3,7 @@ internal import Platform
 internal import Supervision
 
 /// Prepares a planned stop while clients still write (docs/internals/switchover.md: Stopping).
-struct Checkpoint {
+struct PrepareStop {
     /// The application name of the next primary; nil when this one stays.
     let successor: String?
     /// The next primary's Postgres, which is prewarmed during the first checkpoint.
@@ -50,7 +50,7 @@ struct Checkpoint {
     /// segment should be almost empty.
     ///
     /// - Returns: whether WAL was written.
-    private func beginSegment(_ session: Session, in context: OperationContext) throws -> Bool {
+    private func beginSegment(_ session: Connection, in context: OperationContext) throws -> Bool {
         try session.query(
             "select pg_switch_wal() from pg_walfile_name_offset(pg_current_wal_lsn()) where file_offset > $1",
             [String(Self.negligibleBytes)], until: context.deadline
@@ -62,7 +62,7 @@ struct Checkpoint {
     /// logical decoding passes it over.
     ///
     /// - Returns: whether WAL was written.
-    private func fillSegment(_ session: Session, in context: OperationContext) throws -> Bool {
+    private func fillSegment(_ session: Connection, in context: OperationContext) throws -> Bool {
         let piece = """
             select pg_logical_emit_message(true, 'matriarch', repeat('0', least($1::int, room)))
             from pg_control_init(), pg_walfile_name_offset(pg_current_wal_insert_lsn()),
@@ -80,7 +80,8 @@ struct Checkpoint {
         return pieces > 0
     }
 
-    private func awaitFlush(by successor: String, _ session: Session, in context: OperationContext) throws {
+    private func awaitFlush(by successor: String, _ session: Connection, in context: OperationContext) throws
+    {
         // This record flushes all before it. After a switch it makes every member create the new segment now.
         _ = try session.query(SyncCommit.emptyRecord, until: context.deadline)
         let values = [successor, "\(try SyncCommit(context: context).flushed(session))"]

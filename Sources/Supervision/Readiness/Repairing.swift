@@ -1,35 +1,35 @@
 import Consensus
 
-// What a restart of a standby or a switchover would mend is mended (protocol: Readiness).
+// What a restart of a standby or a switchover would repair is repaired (protocol: Readiness).
 
 extension Rule {
     static let restartUnready = Rule(
         name: "restart-unready", why: "A standby is restarted when that makes it ready again.",
-        applies: { $0.mayRestartUnready }, action: { _ in .restartToMend })
+        applies: { $0.mayRestartUnready }, action: { _ in .restartToRepair })
 
     static let leaveUnready = Rule(
         name: "leave-unready",
         why: "A primary that refuses clients, or needs a restart, switches over to a member that is ready.",
-        applies: { $0.readyHeir != nil },
-        action: { node in node.readyHeir.map(Action.switchOverToMend) ?? .wait(nil) })
+        applies: { $0.readySuccessor != nil },
+        action: { node in node.readySuccessor.map(Action.switchOverToRepair) ?? .wait(nil) })
 }
 
 extension Node {
-    /// Nothing is mended while an operator has paused the cluster, or while it changes otherwise.
-    private var mayMend: Bool {
-        readiness.isMendDue(asPrimary: isLeader, at: now) && !isPaused && !isStopping
+    /// Nothing is repaired while an operator has paused the cluster, or while it changes otherwise.
+    private var mayRepair: Bool {
+        readiness.isRepairDue(asPrimary: isLeader, at: now) && !isPaused && !isStopping
             && document?.switchover == nil
             && document?.isUpgradeUndecided != true && requests.restart == nil
     }
 
     private var needsRestart: Bool {
-        mayMend && readiness.isMendable && !isLeader && postgres.state == .standby && hasUsableData
+        mayRepair && readiness.isRepairable && !isLeader && postgres.state == .standby && hasUsableData
             && !isReplayPaused
     }
 
     /// A standby asks until its Postgres has ended, so that no other gets the turn while it still streams.
     var asksToRestart: Bool {
-        readiness.isMendable && (needsRestart || !isLeader && jobs.foreground?.order.kind == .stop)
+        readiness.isRepairable && (needsRestart || !isLeader && jobs.foreground?.order.kind == .stop)
     }
 
     /// A standby that receives nothing needs no turn, since no commit waits for it. During a failover it
@@ -58,31 +58,32 @@ extension Node {
     }
 
     /// The member that an unready primary switches over to. The standbys restart first.
-    fileprivate var readyHeir: MemberID? {
-        guard mayMend, mayOfferSwitchover, let document, !isDocumentChanging(document),
+    fileprivate var readySuccessor: MemberID? {
+        guard mayRepair, mayOfferSwitchover, let document, !isDocumentChanging(document),
             readiness.refusal != nil || restarter == nil
         else { return nil }
-        return heirs.first { heir in
-            // An heir that lets clients in is better than a primary that does not.
-            let isBetter = grade(of: heir) == .ready || grade(of: heir) > readiness.grade
-            return isBetter && report(of: heir)?.report.isProven != false && !hasMuchToReplay(heir)
-                && slotsLeft(behindBy: heir) == nil
+        return successors.first { successor in
+            // A successor that lets clients in is better than a primary that does not.
+            let isBetter = grade(of: successor) == .ready || grade(of: successor) > readiness.grade
+            return isBetter && report(of: successor)?.report.isProven != false && !hasMuchToReplay(successor)
+                && slotsLeft(behindBy: successor) == nil
         }
     }
 
-    mutating func restartToMend() {
-        let reason = readiness.verdict.first { $0.restartMends == true }?.reason ?? ""
-        readiness.mendBegan(at: now)
+    mutating func restartToRepair() {
+        let reason = readiness.verdict.first { $0.restartRepairs == true }?.reason ?? ""
+        readiness.repairBegan(at: now)
         record(.restart, .notice, "Postgres on \(me) is restarted: \(reason)")
         start(.stop(bound: settings.stopTimeout))
     }
 
-    mutating func switchOverToMend(to heir: MemberID) -> Bool {
+    mutating func switchOverToRepair(to successor: MemberID) -> Bool {
         guard var document else { return false }
-        let fault = readiness.refusal ?? readiness.verdict.first { $0.restartMends == true }
-        readiness.mendBegan(at: now)
-        document.switchover = SwitchoverIntent(target: heir, from: me, term: raft.term, reason: "not ready")
-        record(.switchover, .notice, "switching over from \(me) to \(heir): \(fault?.reason ?? "")")
+        let fault = readiness.refusal ?? readiness.verdict.first { $0.restartRepairs == true }
+        readiness.repairBegan(at: now)
+        document.switchover = SwitchoverIntent(
+            target: successor, from: me, term: raft.term, reason: "not ready")
+        record(.switchover, .notice, "switching over from \(me) to \(successor): \(fault?.reason ?? "")")
         return propose(document, "")
     }
 
@@ -91,13 +92,13 @@ extension Node {
     func readinessRefusal(of target: MemberID) -> CommandAnswer? {
         guard let fault = readinessFault(of: target),
             fault.barsClients == true || damage(of: target) != nil && damage(of: me) == nil
-                || heirs.contains(where: { grade(of: $0) > grade(of: target) })
+                || successors.contains(where: { grade(of: $0) > grade(of: target) })
         else { return nil }
         let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
         // The faults of a Postgres that has just been restarted are those of the one before.
         let theirs = report(of: target)?.report
         let passes =
-            theirs?.isProven == false || theirs?.notReady?.contains { $0.restartMends == true } == true
+            theirs?.isProven == false || theirs?.notReady?.contains { $0.restartRepairs == true } == true
         return passes ? .tryAgain(reason) : .refused(reason)
     }
 }

@@ -3,7 +3,7 @@ import Consensus
 /// Whether the write probe of the local open primary commits (protocol: Writable).
 ///
 /// No rule reads this. It is what `writable` requires in addition to the lease.
-struct WriteProof: Hashable, Sendable {
+struct WriteCheck: Hashable, Sendable {
     /// A probe that passed counts for this long after it began: one probe interval plus one probe timeout.
     static let validity = Duration.seconds(3)
 
@@ -23,5 +23,5 @@ struct WriteProof: Hashable, Sendable {
 
     mutating func alarmRaised() { isAlarmed = true }
     mutating func alarmCleared() { isAlarmed = false }
-    mutating func primaryClosed() { self = WriteProof() }
+    mutating func primaryClosed() { self = WriteCheck() }
 }

@@ -171,7 +171,7 @@ private func pair() throws -> (Instance, Instance) {
 /// Two sessions, one of which always has a transaction open that wrote its number into t.
 private final class Relay {
     private let a: Instance
-    private var sessions: [Session]
+    private var sessions: [Connection]
     /// The number that is not committed yet.
     private(set) var last = 0
 
@@ -181,13 +181,13 @@ private final class Relay {
         try begin(sessions[0])
     }
 
-    private func begin(_ session: Session) throws {
+    private func begin(_ session: Connection) throws {
         last += 1
         try send("begin", session)
         try send("insert into t values (\(last))", session)
     }
 
-    private func send(_ statement: String, _ session: Session) throws {
+    private func send(_ statement: String, _ session: Connection) throws {
         _ = try session.query(statement, until: Deadline.after(.seconds(10)))
     }
 

@@ -17,7 +17,7 @@ struct SourceWatch: Sendable {
     private(set) var last: Look?
     /// The last server that had this cluster's data. The gate stays open towards it while none answers.
     private(set) var followed: SourceView.Server?
-    var proof = ShutdownProof()
+    var proof = ShutdownCheck()
     private(set) var failingSince: Instant?
     /// Since when a command waits for a look.
     private var askedAt: Instant?

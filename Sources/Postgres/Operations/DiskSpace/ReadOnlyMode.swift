@@ -15,14 +15,14 @@ package struct ReadOnlyMode {
 
     let context: OperationContext
     /// A session on the primary.
-    let session: Session
+    let session: Connection
 
     /// Stands beside the operator role's own value of the setting, where that is the agent's doing.
     private static let mark = "matriarch.writes_on_full_disk"
     /// The time that transactions have to finish by themselves.
     private static let grace = Duration.seconds(1)
 
-    func bring(_ configuration: ManagedConfiguration) throws {
+    func reconcile(_ configuration: ManagedConfiguration) throws {
         let role = configuration.credentials.operatorRole
         let found = try session.query(
             """

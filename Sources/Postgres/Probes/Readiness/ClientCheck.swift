@@ -5,7 +5,7 @@ internal import Platform
 internal import Supervision
 
 /// Whether a new client gets in and may write: the checks `login`, `tls`, `writes`, `rules` and `proxy`.
-struct ClientProof {
+struct ClientCheck {
     /// Until then the login at the member's own address is left out, since each failure may cost a line in
     /// the server log: the machine is behind a NAT, or pg_hba sees another source. The other members'
     /// replication connections prove that way meanwhile.
@@ -74,7 +74,7 @@ struct ClientProof {
             ? "; something removes Postgres' files in /dev/shm, as RemoveIPC in logind.conf does" : ""
         return ReadinessFault(
             .login, reason, remedy: "`matriarch restart \(member)`\(cause)", barsClients: isBroken,
-            restartMends: true)
+            restartRepairs: true)
     }
 
     private static func tryTLS(
@@ -91,7 +91,7 @@ struct ClientProof {
             case .declined:
                 ReadinessFault(
                     .tls, "ssl is on, but Postgres offers no TLS", remedy: remedy, barsClients: true,
-                    restartMends: true)
+                    restartRepairs: true)
             case .failed(let why):
                 ReadinessFault(.tls, "a TLS handshake fails: \(why)", remedy: remedy, barsClients: true)
             case .outOfDate(let why):
@@ -167,6 +167,6 @@ struct ClientProof {
                 remedy:
                     "change that rule (`matriarch access set`), or give \(plan.own.member) what it needs",
                 barsClients: true,
-                restartMends: wouldLoad == true))
+                restartRepairs: wouldLoad == true))
     }
 }

@@ -10,7 +10,7 @@ import Testing
 @Suite(.serialized) struct ClosedStandbyTests {
     /// `b` becomes a standby of `a` and is started anew in the middle of a batch with many savepoints.
     private static func close(_ b: Instance, of a: Instance, withPiece: Bool = false) throws -> (
-        batch: Session, end: LSN
+        batch: Connection, end: LSN
     ) {
         try a.found()
         try b.join(a)

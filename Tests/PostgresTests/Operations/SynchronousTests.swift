@@ -309,7 +309,7 @@ private final class BackgroundOrder: Sendable {
 
 /// A replication connection that reports only the positions that a test gives it.
 private struct SlowStandby {
-    private let session: Session
+    private let session: Connection
 
     init(_ name: String, of primary: Instance) throws {
         session = try primary.openRemote(
@@ -354,7 +354,7 @@ extension PostgresOutcome {
 
 extension Instance {
     /// A session of a client with the server's own settings.
-    fileprivate func openClient() throws -> Session {
+    fileprivate func openClient() throws -> Connection {
         try openRemote(
             "postgres", Self.credentials.operatorPassword, ["options": "", "application_name": "client"])
     }
@@ -370,7 +370,7 @@ extension Instance {
     }
 
     /// Whether a statement of this session waits for standbys. The session is of no use afterwards.
-    fileprivate func hangs(_ session: Session, _ statement: String) throws -> Bool {
+    fileprivate func hangs(_ session: Connection, _ statement: String) throws -> Bool {
         let backend = session.backend
         do throws(PostgresError) {
             _ = try session.query(statement, until: Deadline.after(.milliseconds(300)))

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-extension Session {
+extension Connection {
     /// One row of an answer, or its end. It is valid only during the call that shows it.
     struct Piece {
         fileprivate let result: OpaquePointer

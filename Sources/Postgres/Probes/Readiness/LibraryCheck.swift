@@ -6,7 +6,7 @@ internal import Supervision
 /// the databases' functions need.
 ///
 /// A round visits a few databases in turn. After `forget` it visits all that it has time for.
-struct LibraryProof {
+struct LibraryCheck {
     private struct Visit {
         var libraries: [String] = []
         var error: String?
@@ -28,7 +28,7 @@ struct LibraryProof {
     mutating func forget() { visits = [:] }
 
     mutating func run(
-        _ server: ServerFacts, _ session: Session, on member: MemberID, at instance: PostgresInstance,
+        _ server: ServerFacts, _ session: Connection, on member: MemberID, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) throws(PostgresError) {
         let databases = try instance.databases(session, until: Deadline.after(ReadinessProbe.timeout)).map(
@@ -69,7 +69,7 @@ struct LibraryProof {
         return ReadinessFault(.libraries, reason, remedy: remedy)
     }
 
-    private func preloadFaults(_ server: ServerFacts, _ session: Session, at instance: PostgresInstance)
+    private func preloadFaults(_ server: ServerFacts, _ session: Connection, at instance: PostgresInstance)
         throws(PostgresError) -> [ReadinessFault]
     {
         var tried: Set<[String]> = []
@@ -120,9 +120,9 @@ struct LibraryProof {
     /// Loads in the database's own session, as its clients would: libraries of two databases may conflict.
     private func visit(_ database: String, at instance: PostgresInstance) throws(PostgresError) -> Visit {
         let deadline = Deadline.after(ReadinessProbe.timeout)
-        let session: Session
+        let session: Connection
         do {
-            session = try Session.open(instance.quietParameters, inOneOf: [database], until: deadline)
+            session = try Connection.open(instance.quietParameters, inOneOf: [database], until: deadline)
         } catch {
             // A locale that the machine lacks is an internal error.
             guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
@@ -135,7 +135,7 @@ struct LibraryProof {
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 
-    private static func firstError(of libraries: [String], _ session: Session) throws(PostgresError)
+    private static func firstError(of libraries: [String], _ session: Connection) throws(PostgresError)
         -> String?
     {
         for library in libraries {

@@ -5,7 +5,7 @@ internal import Supervision
 /// The check `checksums`: no page is known to be damaged (docs/internals/readiness.md: Damaged pages).
 ///
 /// One value serves one postmaster.
-struct ChecksumProof {
+struct ChecksumCheck {
     /// The probe looks every two seconds, so a search has the disk for half of the time.
     private static let slice = Duration.seconds(1)
 
@@ -33,7 +33,7 @@ struct ChecksumProof {
 
     /// - Parameter session: nil when none can be opened, which damage may be the cause of.
     mutating func run(
-        _ plan: ReadinessPlan, _ session: Session?, under postmaster: Postmaster,
+        _ plan: ReadinessPlan, _ session: Connection?, under postmaster: Postmaster,
         _ report: inout ReadinessReport
     ) {
         let instance = postmaster.instance
@@ -64,7 +64,7 @@ struct ChecksumProof {
     /// Records the failures that Postgres has counted.
     ///
     /// - Returns: the names of the databases, by `RelationFile.database`.
-    private mutating func ask(_ session: Session, under postmaster: Postmaster) throws(PostgresError)
+    private mutating func ask(_ session: Connection, under postmaster: Postmaster) throws(PostgresError)
         -> [String: String]
     {
         let deadline = Deadline.after(ReadinessProbe.timeout)
@@ -98,7 +98,7 @@ struct ChecksumProof {
             if relations[file.path] == nil {
                 let deadline = Deadline.after(ReadinessProbe.timeout)
                 // The path has to do where the database takes no session, or its catalog is what is damaged.
-                let session = try? Session.open(
+                let session = try? Connection.open(
                     instance.quietParameters, inOneOf: [database], until: deadline)
                 relations[file.path] = session.flatMap { try? file.relation($0, until: deadline) }
             }

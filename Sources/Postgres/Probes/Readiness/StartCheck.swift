@@ -5,7 +5,7 @@ internal import Supervision
 
 /// The checks `start` and `programs`: Postgres would start with its files as they are now, and the programs
 /// that run are the installed ones. Both take a process, so they are repeated when a file has changed.
-struct StartProof {
+struct StartCheck {
     /// For what no stamp shows, such as a system library that Postgres needs.
     private static let interval = Duration.seconds(900)
     private static let intervalWhileFailing = Duration.seconds(20)
@@ -51,7 +51,7 @@ struct StartProof {
         let fault = ReadinessFault(
             .programs,
             "PostgreSQL \(version) is installed, but \(running) runs, and may fail to load its libraries",
-            remedy: "`matriarch restart \(member)`", restartMends: true)
+            remedy: "`matriarch restart \(member)`", restartRepairs: true)
         report.conclude(
             .programs, version == running ? [] : [fault],
             otherwise: "the installed PostgreSQL \(running) runs")

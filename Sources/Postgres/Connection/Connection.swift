@@ -6,7 +6,7 @@ package import Platform
 ///
 /// Not thread-safe: one thread opens, uses and drops it. After an error of any kind but `.server` it is
 /// broken.
-package final class Session {
+package final class Connection {
     let connection: OpaquePointer
     private(set) var isBroken = false
     /// The names under which the server keeps statements, by their text.
@@ -34,12 +34,12 @@ package final class Session {
     ///     blocks.
     ///   - deadline: for the whole of it.
     package static func open(_ parameters: [String: String], until deadline: Deadline) throws(PostgresError)
-        -> Session
+        -> Connection
     {
         let doing = "connecting to \(parameters["host"] ?? "Postgres")"
         let started = start(parameters)
         guard let connection = started else { throw PostgresError(.lost, doing, "libpq is out of memory") }
-        let session = Session(connection)
+        let session = Connection(connection)
         // This puts the SQLSTATE into the message, which is the only way to get it before the session is
         // established.
         PQsetErrorVerbosity(connection, PQERRORS_VERBOSE)

@@ -28,7 +28,7 @@ import Testing
         _ = try ManagedSettings(instance: postgres).write(
             configuration(.any(1, ["matriarch:pg1:1"]), isPrimary: true))
         try Gate(instance: postgres).close()
-        try expectSnapshot(try files(), at: "Snapshots/files-primary.txt")
+        try expectSnapshot(try files(), at: "../Snapshots/files-primary.txt")
     }
 
     @Test mutating func filesOfAStandbyWithTLS() throws {
@@ -36,13 +36,13 @@ import Testing
         try postgres.replicationTLS?.install(member: [], authorities: [], at: postgres)
         _ = try ManagedSettings(instance: postgres).write(configuration(.placeholder, isPrimary: false))
         try Gate(instance: postgres).open(to: upstream, isSparse: true)
-        try expectSnapshot(try files(), at: "Snapshots/files-standby.txt")
+        try expectSnapshot(try files(), at: "../Snapshots/files-standby.txt")
     }
 
     @Test func argumentsOfThePostmaster() throws {
         let text = try ManagedSettings(instance: postgres).arguments.joined(separator: " ").replacing(
             " -c", with: "\n-c")
-        try expectSnapshot(portable(text + "\n"), at: "Snapshots/postmaster-arguments.txt")
+        try expectSnapshot(portable(text + "\n"), at: "../Snapshots/postmaster-arguments.txt")
     }
 
     @Test func sessionOptionsOfEachMajorVersion() throws {
@@ -52,7 +52,7 @@ import Testing
             text += "\(major) agent:\(postgres.localParameters["options"] ?? "")\n"
             text += "\(major) replication:\(upstream.parameters(from: postgres)["options"] ?? "")\n"
         }
-        try expectSnapshot(text, at: "Snapshots/session-options.txt")
+        try expectSnapshot(text, at: "../Snapshots/session-options.txt")
     }
 
     private func configuration(

@@ -218,7 +218,7 @@ import Testing
             dataDirectory: "", binDirectory: "", runtimeDirectory: "", socketDirectory: "", port: 5433,
             listenAddresses: "", clusterName: "", adminRole: "")
         let login = ReplicationLogin(configuration, instance)
-        try expectSnapshot(AccessRules.hbaText(configuration, login), at: "Snapshots/pg_hba.conf")
+        try expectSnapshot(AccessRules.hbaText(configuration, login), at: "../Snapshots/pg_hba.conf")
     }
 
     @Test func applicationNameAndProgressAreRead() {
