@@ -46,7 +46,7 @@ struct PrimaryAccess {
                 "run this as root or as the agent's user while matriarchd runs, or set PGUSER and PGPASSWORD"
         }
         if namesOtherRole { return "unset PGUSER: the primary's agent then does this without a password" }
-        return "this needs no password while matriarchd 0.3 or later runs here and on the primary: start "
+        return "this needs no password while matriarchd runs here and on the primary: start "
             + "it, run this on another member, or set PGUSER and PGPASSWORD"
     }
 

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Proxy
 
-/// Real TLS through a proxy whose agent is of release 0.2, and so knows no holds.
+/// Real TLS through a proxy whose agent names no other proxies, and so allows no holds.
 @Suite(.requiresPostgres, .serialized)
 struct HiddenCancelTests {
     private let postgres: RealPostgres

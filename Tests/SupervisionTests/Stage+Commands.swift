@@ -52,7 +52,7 @@ extension Stage {
             var hello = FounderHello(
                 member: Words(command).peer(member), expected: try command.number("expect"),
                 isBlank: !command.has("not-blank"))
-            hello.knowsSecurity = command.has("knows-security") ? true : nil
+            hello.knowsSecurity = command.has("release-0.2") ? nil : true
             deliver(.founder(hello), from: sender(member))
         case "proposal":
             let proposal = Founders.proposal(
@@ -405,7 +405,7 @@ extension Stage {
         var request = JoinRequest(
             member: joining, systemIdentifier: command["system"].flatMap { UInt64($0) })
         request.postgresMajor = command["postgres"].flatMap { Int($0) }
-        request.knowsSecurity = command.has("knows-security") ? true : nil
+        request.knowsSecurity = command.has("release-0.2") ? nil : true
         deliver(
             .join(request),
             from: Sender(

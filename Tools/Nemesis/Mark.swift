@@ -5,7 +5,7 @@ public struct Mark: Hashable, Codable, Sendable {
     /// The next loss costs nothing. Its nodes are all of them, the primary first.
     public static let whole = "whole"
 
-    /// The name of a fault, `repair` or `whole`.
+    /// The name of a fault, `mend` or `whole`.
     public var mark: String
     /// In microseconds since the history began.
     public var at: Int

@@ -21,7 +21,7 @@ struct HoldRequest: Equatable {
 final class PeerHold {
     enum Answer {
         case holding
-        /// A proxy of release 0.2, which turns the request away.
+        /// Something else answers there, or the proxy turns the request away.
         case refused
         case absent
     }

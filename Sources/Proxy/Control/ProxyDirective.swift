@@ -33,7 +33,7 @@ public struct ProxyRoute: Hashable, Sendable {
     /// For reads: standbys besides the target, since a cancel may come to another node than its session.
     public var others: [SocketAddress] = []
     /// The other members' proxies, which hold back replies while a cancel inside TLS is on its way. Nil when
-    /// this node's agent or the primary's is of release 0.2 and must not be asked the questions for that.
+    /// this node's agent or the primary's has not shown that it answers the questions for that.
     public var peerProxies: [SocketAddress]?
     /// The access rules depend on addresses, so a session must reach Postgres from its client's alias.
     public var keepsAddresses = false

@@ -23,15 +23,12 @@ struct Bootstrap: Sendable {
     /// The other nodes without data that expect the same number of founders, and the same kind of cluster.
     func blankFounders(expecting count: Int, withSource: Bool) -> [Member] {
         hellos.map(\.hello).filter {
-            $0.isBlank && $0.expected == count && $0.hasSource ?? false == withSource
+            $0.isBlank && $0.knowsSecurity == true && $0.expected == count
+                && $0.hasSource ?? false == withSource
         }.map(\.member)
     }
 
     func isDivided(withSource: Bool) -> Bool { hellos.contains { $0.hello.hasSource ?? false != withSource } }
-
-    func knowsSecurity(_ member: MemberID) -> Bool {
-        hellos.contains { $0.hello.member.id == member && $0.hello.knowsSecurity == true }
-    }
 
     func hasAgreed(_ member: MemberID) -> Bool { agreed.contains(member) }
 

@@ -74,15 +74,12 @@ extension Node {
             maximumLagOnFailover: settings.initial.maximumLagOnFailover ?? 0,
             credentials: settings.credentials,
             synchronousMode: settings.initial.mode ?? .off)
-        // With a founder of release 0.2 the cluster begins as one of that release.
-        if founders.allSatisfy({ $0.id == me || bootstrap.knowsSecurity($0.id) }) {
-            document = document.changing(settings.initial, by: settings)
-            // No member has anything else in force, so there are no stages to go through.
-            var security = document.security ?? Security(key: settings.freshKey)
-            (security.revision, security.tls) = (1, security.wantsTLS ? .required : .off)
-            (security.access, security.isolatesApplications) = (settings.adoptedAccess, true)
-            (document.security, document.hasPeerOperator) = (security, true)
-        }
+        document = document.changing(settings.initial, by: settings)
+        // No member has anything else in force, so there are no stages to go through.
+        var security = document.security ?? Security(key: settings.freshKey)
+        (security.revision, security.tls) = (1, security.wantsTLS ? .required : .off)
+        (security.access, security.isolatesApplications) = (settings.adoptedAccess, true)
+        (document.security, document.hasPeerOperator) = (security, true)
         if let login = settings.source {
             document.source = StandbySource(login: login)
             document.keepsOperatorPassword = !settings.namesOperatorPassword

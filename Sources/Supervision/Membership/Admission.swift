@@ -64,17 +64,8 @@ extension Node {
                 "it has PostgreSQL \(theirs), this cluster runs \(ours): install postgresql-\(ours) there, "
                 + "and set postgres_bin_directory if it is not the newest"
         }
-        if request.knowsSecurity != true, document.security?.shutsOutOlderAgents == true,
-            document.instance(of: joining.id) != joining.instance
-        {
-            return "its matriarchd knows neither tls nor access rules, which this cluster uses: install "
-                + "Matriarch \(settings.agentVersion) there"
-        }
-        if request.knowsSecurity != true, document.backup != nil,
-            document.instance(of: joining.id) != joining.instance
-        {
-            return "its matriarchd would archive no WAL for this cluster's backups: install Matriarch "
-                + "\(settings.agentVersion) there"
+        if request.knowsSecurity != true, !isKnown {
+            return "its matriarchd is too old: install Matriarch \(settings.agentVersion) there"
         }
         if request.knowsSources != true, document.source != nil {
             return
@@ -148,7 +139,6 @@ extension Node {
         return pendingJoins.first { request in
             document.instance(of: request.member.id) != request.member.instance
                 && !document.voters.contains(request.member.id) && !document.countsOn(request.member.id)
-                && !awaitsPlainReplication(request)
         }?.member
     }
 

@@ -23,7 +23,7 @@ extension AccessPolicy {
             """, ident: "", dependsOnAddress: true)
 
     /// A policy that decides as this one does, and makes the proxies of every release use aliases.
-    public static func aliased(_ policy: AccessPolicy?) -> AccessPolicy {
+    static func aliased(_ policy: AccessPolicy?) -> AccessPolicy {
         policy.map { AccessPolicy(rules: $0.rules, ident: $0.ident, dependsOnAddress: true) } ?? standIn
     }
 }

@@ -19,7 +19,7 @@ public struct Security: Hashable, Codable, Sendable {
     public var tls = TLSStage.off
     /// The value of the setting `tls`, towards which the stage moves.
     public var wantsTLS = false
-    /// No operator has asked for TLS, so it gives way while the cluster has an agent of release 0.2.
+    /// Only earlier releases read it.
     public var isTLSByDefault = false
     /// Names and addresses for the certificates, besides the members' addresses.
     public var tlsNames: [String] = []
@@ -37,9 +37,6 @@ public struct Security: Hashable, Codable, Sendable {
 
     /// The value that the setting `tls` has until its change is complete.
     public var isTLSInForce: Bool { wantsTLS ? tls == .required : tls != .off }
-
-    /// An agent of release 0.2 would ignore the rules, or could not replicate.
-    public var shutsOutOlderAgents: Bool { access != nil || !isTLSByDefault && (wantsTLS || tls != .off) }
 
     /// Whether Postgres must learn where a client of a proxy comes from. Where replication needs no
     /// certificate, only its address tells a member from a client that has the replication password.

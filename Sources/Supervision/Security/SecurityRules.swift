@@ -71,23 +71,9 @@ extension Node {
         securityRevision(of: member) >= revision && raft.holdsNewest(member)
     }
 
-    private func isStranger(_ request: JoinRequest) -> Bool {
-        document?.instance(of: request.member.id) != request.member.instance
-    }
-
-    /// An agent of release 0.2 is admitted only when the members replicate without certificates, since the
-    /// stage no longer moves once it is a member.
-    func awaitsPlainReplication(_ request: JoinRequest) -> Bool {
-        request.knowsSecurity != true && view.security?.tls.isUsed == true
-    }
-
     fileprivate var nextTLSStage: TLSStage? {
-        guard let security = view.security else { return nil }
-        let givesWay =
-            pendingJoins.contains { $0.knowsSecurity != true && isStranger($0) }
-            && !security.shutsOutOlderAgents && document?.backup == nil
-        guard let next = security.tls.next(towards: security.wantsTLS && !givesWay),
-            !givesWay || security.tls.isUsed, isClusterSettled, let document
+        guard let security = view.security, let next = security.tls.next(towards: security.wantsTLS),
+            isClusterSettled, let document
         else { return nil }
         return document.members.allSatisfy { $0.kind == .witness || hasTaken(security.revision, $0.id) }
             ? next : nil

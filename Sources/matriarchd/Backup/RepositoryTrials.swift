@@ -22,7 +22,7 @@ final class RepositoryTrials {
                 )
             }
             return outcomes.first { $0.outcome == nil }.map {
-                (.tryAgain, "\($0.member) does not answer, or its agent is older than 0.3")
+                (.tryAgain, "\($0.member) does not answer")
             }
         }
     }

@@ -85,14 +85,8 @@ final class AccessHandler {
 
     // MARK: changing
 
-    private func change(
-        to wanted: AccessPolicy?, _ call: ControlCall, _ done: @escaping (CommandAnswer) -> Void
-    ) {
-        AccessSteps(node: node, loop: loop, request: call.request, wanted: wanted).take(done)
-    }
-
     private func reset(_ call: ControlCall) {
-        guard call.arguments[.dryRun] != nil else { return change(to: nil, call, call.conclude) }
+        guard call.arguments[.dryRun] != nil else { return call.submit(.secure(.access(nil))) }
         let risk = "the rules would be removed, and every role with a password could log in from anywhere"
         let line: AnswerLine =
             policy == nil ? .plain("no rules are set, so nothing would be changed") : .warning(risk)
@@ -118,7 +112,7 @@ final class AccessHandler {
                     .plain("the rules are valid, and would replace the present ones"), at: 0)
                 return call.conclude(outcome)
             }
-            self.change(to: wanted, call) { [outcome] answer in
+            call.request(.secure(.access(wanted))) { [outcome] answer in
                 var answer = answer
                 answer.content += outcome.content
                 call.conclude(answer)

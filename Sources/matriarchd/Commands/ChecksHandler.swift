@@ -59,7 +59,7 @@ final class ChecksHandler {
         from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
     ) {
         if members.isEmpty { return done(node.checkList()) }
-        let asked = members.filter { $0.name == node.me.name || $0.reachable && !$0.predates("0.4") }
+        let asked = members.filter { $0.name == node.me.name || $0.reachable }
         let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
         peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
             answers in
@@ -83,18 +83,9 @@ final class ChecksHandler {
     /// What the status says of a member that has given no list.
     private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
-        guard member.predates("0.4") else {
-            let fault = ReadinessFault(
-                .agent, "the agent on \(member.name) gave no answer that can be read",
-                remedy: "on \(member.name): `matriarch checks \(member.name)`")
-            return [MemberCheck(node: member.name, fault)]
-        }
-        return Checks.Name.allCases.map(\.rawValue).map { name in
-            MemberCheck(
-                node: member.name, group: name, name: name, isPassing: !member.checks.failing.contains(name),
-                text:
-                    "matriarchd \(member.agentVersion ?? "") gives no details, and does not try its readiness"
-            )
-        }
+        let fault = ReadinessFault(
+            .agent, "the agent on \(member.name) gave no answer that can be read",
+            remedy: "on \(member.name): `matriarch checks \(member.name)`")
+        return [MemberCheck(node: member.name, fault)]
     }
 }

@@ -6,8 +6,7 @@ import Supervision
 
 /// Knows where the other members' proxies listen. Each member sets its own port, so their agents are asked.
 final class PeerProxies {
-    /// The interval between questions to a member. It is shorter for a primary that never
-    /// answered.
+    /// The interval between questions to a member. It is shorter for a primary that never answered.
     private static let refresh = Duration.seconds(5)
     private static let retry = Duration.milliseconds(500)
 
@@ -23,8 +22,7 @@ final class PeerProxies {
 
     /// Called with each route, which keeps the answers fresh.
     ///
-    /// - Returns: nil unless the primary's agent answers. One of release 0.2 does not, and knows none of the
-    ///   questions about cancels inside TLS either.
+    /// - Returns: nil unless the primary's agent answers.
     func list() -> [(host: String, port: Int)]? {
         guard let document = node.document, let primary = document.primary?.member else { return nil }
         let (me, now) = (node.me, BootClock.now())

@@ -47,9 +47,6 @@ final class RollbackHandler {
     }
 
     private func ask(_ reserve: MemberID, _ done: @escaping (SettingsTrial) -> Void) {
-        // An agent of release 0.3 does not know the question, and the way back must stay open.
-        let version = node.status().members.first { $0.name == reserve.name }?.agentVersion
-        if version?.hasPrefix("0.3.") == true { return done(SettingsTrial()) }
         peers.ask(reserve, PeerRequests.rollback, "", within: Self.trialTimeout + .seconds(1)) {
             done($0 ?? Self.untried("its agent does not answer"))
         }

@@ -134,14 +134,13 @@ extension RealPostgres {
 }
 
 extension RealPostgres.VersionTests {
-    private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
 
     @Test(
-        "Beside a node of release 0.2 a cancel inside TLS works, or waits while commits are stalled",
-        .enabled(if: oldest != nil, "MATRIARCH_OLDEST is not set: `make versions` sets it"))
+        "Beside a node of the last release a cancel inside TLS works, and acknowledges no commit",
+        .enabled(if: previous != nil, hint))
     func cancels() throws {
         typealias Cancels = RealPostgres.CancelTests
-        try Cancels.withCluster(previous: Self.oldest) { cluster, _ in
+        try Cancels.withCluster(previous: Self.previous) { cluster, _ in
             let (old, new) = (cluster.nodes[0], cluster.nodes[1])
             for primary in [old, new] {
                 if try cluster.primary().name != primary.name {
@@ -156,7 +155,7 @@ extension RealPostgres.VersionTests {
                 let told = try client.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: old.entrance, through: new.entrance
                 )
-                #expect(told == "not cancelled")
+                #expect(told == "closed")
                 for process in walsenders { Processes.signal(SIGCONT, process) }
                 let session = try Session(primary.database, within: .seconds(10))
                 try session.run("insert into t values (2)", within: Arena.timeout)

@@ -8,13 +8,9 @@ extension RealPostgres {
     /// This code together with the last release, whose programs are in `MATRIARCH_PREVIOUS`.
     @Suite("Two versions", .tags(.versions), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct VersionTests {
-        private static let previous = ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]
-        /// Release 0.3, which knows neither proxy members nor kept sessions.
-        private static let older = ProcessInfo.processInfo.environment["MATRIARCH_OLDER"]
-        /// Release 0.2, which knows neither TLS nor rotations.
-        private static let oldest = ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]
-        private static let hint: Comment =
-            "the programs of earlier releases are not named: `make versions` builds them and runs this"
+        static let previous = ProcessInfo.processInfo.environment["MATRIARCH_PREVIOUS"]
+        static let hint: Comment =
+            "the programs of the last release are not named: `make versions` builds them and runs this"
         private static let settings = ["lease_duration": "\(Int(Arena.lease.seconds))s"]
 
         @Test(
@@ -34,10 +30,10 @@ extension RealPostgres {
         }
 
         @Test(
-            "A proxy member joins a cluster of release 0.3, and gets no vote",
-            .enabled(if: older != nil, hint))
+            "A proxy member joins a cluster of the last release, and gets no vote",
+            .enabled(if: previous != nil, hint))
         func proxyMember() throws {
-            let old = Programs(directory: try #require(Self.older))
+            let old = Programs(directory: try #require(Self.previous))
             let cluster = try Cluster(
                 Cluster.Options(nodes: 2, spares: 1, settings: Self.settings), programs: old)
             let proxy = cluster.spares[0]
@@ -50,35 +46,29 @@ extension RealPostgres {
                 try proxy.order("switchover")
                 #expect(try proxy.value("select pg_is_in_recovery()", at: proxy.entrance) == "f")
                 #expect(try cluster.until(cluster.isWhole).member(proxy.name)?.voter == false)
-                let refusal = try proxy.command("config", "set", "proxy_sessions=keep")
-                #expect(
-                    refusal.status == 1 && refusal.error.contains("knows no proxy_sessions"), "\(refusal)")
             }
         }
 
         @Test(
-            "Founders of 0.2 and of this version begin a cluster as 0.2 does, and it refuses what is new",
-            .enabled(if: oldest != nil, hint))
+            "Founders of the last release and of this one begin a cluster, and rotate a password in it",
+            .enabled(if: previous != nil, hint))
         func founders() throws {
-            let old = Programs(directory: try #require(Self.oldest))
+            let old = Programs(directory: try #require(Self.previous))
             let new = Programs(directory: BuiltPrograms.directory)
             let cluster = try Cluster(Cluster.Options(settings: Self.settings), programs: new)
             try cluster.nodes[2].install(old)
             try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
-                #expect(
-                    try cluster.nodes[0].command("status", "--json").output.contains(#/"security" ?: ?null/#))
-                let refusal = try cluster.nodes[0].command("password", "rotate", "replication")
-                #expect(refusal.status == 1 && refusal.error.contains(cluster.nodes[2].name), "\(refusal)")
+                try cluster.nodes[0].order("password", "rotate", "replication")
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
             }
         }
 
         @Test(
-            "The leadership moves to a region of release 0.2, and back",
-            .enabled(if: oldest != nil, hint))
+            "The leadership moves to a region of the last release, and back",
+            .enabled(if: previous != nil, hint))
         func region() throws {
-            let old = Programs(directory: try #require(Self.oldest))
+            let old = Programs(directory: try #require(Self.previous))
             var options = Cluster.Options(nodes: 6, settings: Self.settings)
             options.regions = ["scl", "scl", "scl", "ams", "ams", "ams"]
             let cluster = try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
@@ -91,7 +81,7 @@ extension RealPostgres {
                     #expect(try cluster.until(.writable).primaryRegion == region)
                 }
                 let status = try cluster.nodes[0].command("status", "--json").output
-                #expect(status.contains(#/"tls" ?: ?"offered"/#), "\(status)")
+                #expect(status.contains(#/"tls" ?: ?"required"/#), "\(status)")
                 try trial.expectNothingLost()
             }
         }

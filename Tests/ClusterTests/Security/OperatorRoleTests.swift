@@ -55,10 +55,10 @@ extension RealPostgres {
 
 extension RealPostgres.VersionTests {
     @Test(
-        "Commands on users work with a local agent or a primary of release 0.2",
-        .enabled(if: ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"] != nil))
+        "Commands on users work with a local agent or a primary of the last release",
+        .enabled(if: previous != nil, hint))
     func accounts() throws {
-        let old = Programs(directory: try #require(ProcessInfo.processInfo.environment["MATRIARCH_OLDEST"]))
+        let old = Programs(directory: try #require(Self.previous))
         let cluster = try Cluster(Cluster.Options(settings: ["lease_duration": "6s"]), programs: old)
         defer { _ = try? cluster.destroy() }
         try cluster.start()
@@ -75,7 +75,9 @@ extension RealPostgres.VersionTests {
         try cluster.until(cluster.isWhole, seenBy: [new], within: Arena.timeout)
         #expect(try new.order("detach", "after").error == "")
         let closed = "select count(*) from pg_database where not datistemplate and datacl is not null"
-        #expect(try Session(new.database, within: Arena.timeout).value(closed) == "0")
+        #expect(
+            try Session(new.database, within: Arena.timeout).value(closed + " and datname like 'before%'")
+                == "2")
         try cluster.destroy()
     }
 }

@@ -192,7 +192,6 @@ private struct RuleStage {
         }
     }
 
-    /// The command line of release 0.3 does not wait for the second step.
     func awaitAliases() throws {
         try cluster.until("all members have rules that name the members") {
             try cluster.nodes.allSatisfy {
