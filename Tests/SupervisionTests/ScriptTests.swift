@@ -18,18 +18,26 @@ import Testing
     }
 
     @Test(.tags(.sweep)) func eachRuleDecidesInAScriptAndIsMissedThere() throws {
-        var scripts: [String: [Script]] = [:]
+        var scripts: [String: [(script: Script, steps: Int)]] = [:]
         for script in Script.all() {
             let stage = Stage()
-            _ = try script.holds { command in try stage.run(command) }
-            for rule in stage.recorder.everyone { scripts[rule, default: []].append(script) }
+            var (steps, seen) = (0, Set<String>())
+            _ = try script.holds { command in
+                let text = try stage.run(command)
+                steps += 1
+                for rule in stage.recorder.everyone where seen.insert(rule).inserted {
+                    scripts[rule, default: []].append((script, steps))
+                }
+                return text
+            }
         }
         for rule in Rule.all {
             guard let witnesses = scripts[rule.name] else {
                 Issue.record("no script in which \(rule.name) decides")
                 continue
             }
-            let isMissed = try witnesses.contains { script in
+            // A script is replayed up to its first difference, so the earliest decision goes first.
+            let isMissed = try witnesses.sorted { $0.steps < $1.steps }.map(\.script).contains { script in
                 let stage = Stage(table: Rule.all.filter { $0.name != rule.name })
                 return try !script.holds { command in try stage.run(command) }
             }

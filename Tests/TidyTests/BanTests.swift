@@ -50,23 +50,28 @@ import Testing
     ]
 
     /// Jobs that have one implementation, each with the files that may hold it.
-    static let once: [(ban: Ban, places: [String])] = [
-        (Ban(#"\bset(e|re)?uid\(|/setpriv"#, use: "ServiceUser"), ["Platform/ServiceUser.swift"]),
-        (Ban(#"[/"]postmaster\.pid""#, use: "PostmasterFile"), ["Platform/PostmasterFile.swift"]),
-        (Ban(#""include_dir""#, use: "SettingInclude"), ["Config/", "Access/AccessFile.swift"]),
-        (Ban(#"defer \{ \w+\.stop\(join: false\)"#, use: "BackgroundJob"), []),
-        (Ban(#"kill\(-"#, use: "ChildProcess.stop"), ["Platform/"]),
-        (Ban(#""'\\\\''""#, use: "shellQuoted"), ["Platform/Text.swift"]),
+    static let once: [(words: [String], instead: String, places: [String])] = [
+        (["setuid(", "seteuid(", "setreuid(", "/setpriv"], "ServiceUser", ["Platform/ServiceUser.swift"]),
+        ([#"/postmaster.pid""#, #""postmaster.pid""#], "PostmasterFile", ["Platform/PostmasterFile.swift"]),
+        ([#""include_dir""#], "SettingInclude", ["Config/", "Access/AccessFile.swift"]),
+        (["kill(-"], "ChildProcess.stop", ["Platform/"]),
+        ([#""'\\''""#], "shellQuoted", ["Platform/Text.swift"]),
+        ([#"("checkpoint""#], "Connection.checkpoint", ["Connection+Checkpoint.swift"]),
+        ([#""pg_waldump""#], "dumpWAL", ["WALDump.swift"]),
+        ([">> 20) MB"], "byteSize", []),
+        ([#"Prefix("warning"#], "AnswerLine", []),
     ]
 
     @Test func eachJobHasOneImplementation() throws {
         let files = SourceFile.swift(in: "Sources")
-        for (ban, places) in Self.once {
-            let pattern = try Regex(ban.pattern)
-            for file in files where !places.contains(where: file.path.contains) {
-                #expect(!file.text.contains(pattern), "\(file.path): use \(ban.instead)")
+        for (words, instead, places) in Self.once {
+            for file in files
+            where words.contains(where: file.text.has) && !places.contains(where: file.path.has) {
+                Issue.record("\(file.path): use \(instead)")
             }
         }
+        let worker = Ban(#"defer \{ \w+\.stop\(join: false\)"#, use: "BackgroundJob")
+        expectNone(try Self.findings(of: [worker], in: files.filter { $0.code.has("join: false") }))
         let commands = files.filter { $0.path.contains(#/^Sources\/matriarch\/|Handler\.swift$/#) }
         expectNone(try Self.findings(of: [Ban(#"JSON(En|De)coder\("#, use: "JSON")], in: commands))
     }
@@ -102,7 +107,7 @@ import Testing
 
     @Test func nothingIsLeftForLater() {
         let marks = ["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"]
-        let files = SourceFile.programs + SourceFile.swift(in: "Tests") + SourceFile.documents()
+        let files = SourceFile.programs + SourceFile.swift(in: "Tests") + SourceFile.documents
         for file in files where marks.contains(where: file.text.has) {
             for (index, line) in file.textLines.enumerated() {
                 let words = line.split { !$0.isLetter }
@@ -153,7 +158,8 @@ enum HashedIteration {
     static func findings(in file: SourceFile) -> [String] {
         let names = hashedNames(in: file)
         guard !names.isEmpty, let use = expression(for: names) else { return [] }
-        return file.codeLines.enumerated().compactMap { index, line in
+        return SourceFile.lines(with: names, in: file.code).compactMap { index in
+            let line = file.codeLines[index]
             guard line.contains(use), !line.contains(".sorted") else { return nil }
             return "\(file.path):\(index + 1): '\(line.trimmingSpaces)': sort first, or keep a sorted array"
         }
@@ -162,7 +168,7 @@ enum HashedIteration {
     /// Names declared in the file as a dictionary or a set.
     private static func hashedNames(in file: SourceFile) -> [String] {
         let declared = #/(?:var|let)\s+(\w+)\s*(?::|=)\s*(?:\[\s*[\w.]+\s*:[^\]=]|Set<|Dictionary<)/#
-        return file.codeLines.compactMap { line in
+        return file.codeLines(with: [": [", "= [", "Set<", "Dictionary<"]).compactMap { line in
             line.firstMatch(of: declared).map { String($0.1) }
         }
     }

@@ -8,7 +8,7 @@ import Testing
     private static func imports(of file: SourceFile) -> [String] {
         let statement =
             #/^(?:@\w+\s+)*(?:public |package |internal |private )?import (?:struct |enum |func )?(\w+)/#
-        return file.codeLines.filter { String($0).has("import ") }.compactMap { line in
+        return file.codeLines(with: ["import "]).compactMap { line in
             (try? statement.firstMatch(in: line)).flatMap { $0 }.map { String($0.1) }
         }
     }

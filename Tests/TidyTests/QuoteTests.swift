@@ -11,7 +11,7 @@ import Testing
         #expect(quotes.count > 4)
         let sources = SourceFile.programs.map(\.text)
         for quote in quotes {
-            #expect(sources.contains { $0.contains(quote) }, "nothing says '\(quote)'")
+            #expect(sources.contains { $0.has(quote) }, "nothing says '\(quote)'")
         }
     }
 }

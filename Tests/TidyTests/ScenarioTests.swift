@@ -12,8 +12,8 @@ private let page = "Tests/SimulatorTests/Scenarios.md"
         let files = SourceFile.swift(in: "Tests")
         for name in names {
             let isThere = files.contains { file in
-                file.path.hasPrefix("Tests/\(name.1)/") && file.code.contains("struct \(name.2)")
-                    && file.code.contains("func \(name.3)(")
+                file.path.hasPrefix("Tests/\(name.1)/") && file.code.has("struct \(name.2)")
+                    && file.code.has("func \(name.3)(")
             }
             #expect(isThere, "\(page): there is no \(name.1)/\(name.2).\(name.3)")
         }
@@ -34,7 +34,8 @@ private let page = "Tests/SimulatorTests/Scenarios.md"
     }
 
     private static func rows(in file: SourceFile) -> [Int] {
-        file.text.matches(of: #/\/\/.*?\b[Rr]ows? (\d+(?:(?:, | and )\d+)*)/#).flatMap { match in
+        let lines = file.textLines(with: " row ", " rows ", "Row ", "Rows ", "(row").joined(separator: "\n")
+        return lines.matches(of: #/\/\/.*?\b[Rr]ows? (\d+(?:(?:, | and )\d+)*)/#).flatMap { match in
             match.1.split { !$0.isNumber }.compactMap { Int($0) }
         }
     }

@@ -14,7 +14,8 @@ import Testing
     @Test func filesAndLinesAreShort() {
         for file in Self.files {
             #expect(file.textLines.count <= Self.fileLimit + 1, "\(file.path): split it by topic")
-            for (index, line) in file.textLines.enumerated() where line.count > Self.lineLimit {
+            for (index, line) in file.textLines.enumerated()
+            where line.utf8.count > Self.lineLimit && line.count > Self.lineLimit {
                 Issue.record("\(file.path):\(index + 1): \(line.count) columns, at most \(Self.lineLimit)")
             }
         }
@@ -50,8 +51,8 @@ import Testing
         let head =
             #/^\s*(?:@\w+(?:\([^)]*\))?\s+)*(?:[a-z]+(?:\(\w+\))?\s+)*(?:func\s+([^\s(<]+)|(init|deinit)\b)/#
         let lines = file.codeLines
-        return lines.indices.compactMap { start in
-            guard let match = lines[start].firstMatch(of: head) else { return nil }
+        return SourceFile.lines(with: ["func ", "init"], in: file.code).compactMap { start in
+            guard let match = lines[start].prefixMatch(of: head) else { return nil }
             let name = match.1.map(String.init) ?? String(match.2 ?? "init")
             return length(of: lines[start...]).map { Function(name: name, line: start + 1, length: $0) }
         }
@@ -62,7 +63,11 @@ import Testing
         var depth = 0
         var opened = false
         for (index, line) in lines.enumerated() {
-            if index > 0, !opened, line.contains(#/^\s*(?:func|var|let|case|\})/#) { return nil }
+            if index > 0, !opened,
+                ["func", "var", "let", "case", "}"].contains(where: line.trimmingSpaces.hasPrefix)
+            {
+                return nil
+            }
             for character in line.utf8 {
                 if character == UInt8(ascii: "{") { depth += 1 }
                 if character == UInt8(ascii: "}") { depth -= 1 }

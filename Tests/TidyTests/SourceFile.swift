@@ -13,6 +13,33 @@ struct SourceFile: Sendable, CustomStringConvertible {
 
     var description: String { path }
 
+    /// The indexes of the lines that hold one of the words. `Regex` takes minutes for the whole tree, so it is
+    /// tried only there.
+    static func lines(with words: [String], in text: String) -> [Int] {
+        text.withCString { start in
+            var found: Set<Int> = []
+            for word in words {
+                var (line, number) = (start, 0)
+                while let hit = strstr(line, word) {
+                    while let end = strchr(line, 10), end < hit {
+                        (line, number) = (UnsafePointer(end) + 1, number + 1)
+                    }
+                    found.insert(number)
+                    guard let end = strchr(hit, 10) else { break }
+                    (line, number) = (UnsafePointer(end) + 1, number + 1)
+                }
+            }
+            return found.sorted()
+        }
+    }
+
+    func textLines(with words: String...) -> [Substring] {
+        Self.lines(with: words, in: text).map { textLines[$0] }
+    }
+    func codeLines(with words: [String]) -> [Substring] {
+        Self.lines(with: words, in: code).map { codeLines[$0] }
+    }
+
     init(path: String, text: String) {
         self.path = path
         self.text = text
@@ -41,38 +68,36 @@ struct SourceFile: Sendable, CustomStringConvertible {
         .filter { $0.hasSuffix(".swift") }.compactMap(read)
 
     /// All Markdown files of the tree.
-    static func documents() -> [SourceFile] {
+    static let documents: [SourceFile] = {
         let below = ["docs", "benchmarks", "Tests/SimulatorTests"].flatMap { SourceTree.files(below: $0) }
         return (["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + below).filter {
             $0.hasSuffix(".md")
         }.compactMap(read)
-    }
+    }()
 
     private static func read(_ path: String) -> SourceFile? {
         (try? SourceTree.read(SourceTree.root + "/" + path)).map { SourceFile(path: path, text: $0) }
     }
 }
 
-/// A regular expression of which every match contains one of its words. `Regex` takes minutes for the whole
-/// tree, so it is tried only on lines with such a word.
+/// A regular expression of which every match contains one of its words.
 struct LinePattern {
     private let expression: Regex<AnyRegexOutput>
     private let words: [String]
 
     init(_ pattern: String) throws {
         expression = try Regex(pattern).wordBoundaryKind(.simple)
-        words = pattern.replacing(#/\\./#, with: " ").split { !$0.isLetter }.filter { $0.count > 1 }
-            .map(String.init)
+        words = pattern.replacing(#/\\./#, with: " ").split { !$0.isLetter && $0 != "!" }.filter {
+            $0.count > 1
+        }
+        .map(String.init)
     }
 
     /// The numbers of the lines of code that match, counted from 1.
     func lines(in file: SourceFile) -> [Int] {
-        let present = words.filter(file.code.has)
-        guard !present.isEmpty else { return [] }
-        return file.codeLines.indices.filter { index in
-            let line = String(file.codeLines[index])
-            return present.contains(where: line.has) && line.contains(expression)
-        }.map { $0 + 1 }
+        SourceFile.lines(with: words, in: file.code).filter { file.codeLines[$0].contains(expression) }.map {
+            $0 + 1
+        }
     }
 }
 

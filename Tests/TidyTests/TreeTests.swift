@@ -1,3 +1,4 @@
+import Glibc
 import TestSupport
 import Testing
 
@@ -5,37 +6,32 @@ import Testing
 @Suite struct TreeTests {
     @Test func everyFileIsUsed() {
         let files = SourceFile.programs
-        let words = files.map { (path: $0.path, words: Self.words(of: $0)) }
+        var filesByWord: [String: Int] = [:]
+        for word in files.flatMap(Self.words) { filesByWord[word, default: 0] += 1 }
         for file in files where !file.path.hasSuffix("/main.swift") {
             #expect(!file.path.contains("placeholder"), "\(file.path): remove it")
             let names = Self.declaredNames(in: file)
             guard !names.isEmpty else { continue }
-            let isUsed = words.contains { other in
-                other.path != file.path && names.contains { other.words.contains(Substring($0)) }
-            }
+            let isUsed = names.contains { filesByWord[$0, default: 0] > 1 }
             #expect(isUsed, "\(file.path) declares \(names), which no other file names")
         }
     }
 
     /// Types and functions, also those inside extensions: a file is often used without its type being named.
     private static func declaredNames(in file: SourceFile) -> [String] {
-        let kinds = "struct|class|enum|protocol|typealias|func"
-        let attributes = #"(?:@\w+(?:\([^)]*\))?\s+)*(?:[a-z]+\s+)*"#
-        guard
-            let declaration = try? Regex(
-                "^(?:    )?\(attributes)(?:\(kinds))\\s+(\\w+)", as: (Substring, Substring).self)
-        else { return [] }
-        return file.codeLines.compactMap { line in
-            line.firstMatch(of: declaration).map { String($0.1) }
-        }
+        let kinds = ["struct ", "class ", "enum ", "protocol ", "typealias ", "func "]
+        let declaration =
+            #/\s{0,4}(?:@\S+\s+)*(?:[a-z]+\s+)*(?:struct|class|enum|protocol|typealias|func)\s+(\w+)/#
+        return file.codeLines(with: kinds).compactMap { $0.prefixMatch(of: declaration).map { String($0.1) } }
     }
 
-    private static func words(of file: SourceFile) -> Set<Substring> {
-        Set(file.code.split { !($0.isLetter || $0.isNumber || $0 == "_") })
+    private static func words(of file: SourceFile) -> Set<String> {
+        let words = Array(file.code.utf8).split { isalnum(Int32($0)) == 0 && $0 != UInt8(ascii: "_") }
+        return Set(words.map { String(decoding: $0, as: UTF8.self) })
     }
 
     @Test func decisionsHaveOneForm() {
-        let decisions = SourceFile.documents().filter { $0.path.hasPrefix("docs/decisions/") }
+        let decisions = SourceFile.documents.filter { $0.path.hasPrefix("docs/decisions/") }
         #expect(decisions.count > 3)
         for file in decisions {
             let headings = file.textLines.filter { $0.hasPrefix("#") }.map(String.init)
@@ -48,7 +44,7 @@ import Testing
     }
 
     @Test func linksBetweenDocumentsLead() {
-        let documents = SourceFile.documents()
+        let documents = SourceFile.documents
         let link = #/\]\(([^)\s]+)\)/#
         for file in documents {
             for match in file.text.matches(of: link) where !match.1.contains("://") {
@@ -81,7 +77,7 @@ import Testing
         let below = ["Sources", "Tools", "Tests", "scripts"].flatMap { SourceTree.files(below: $0) }
         let paths = (["Package.swift"] + below).map { "/" + $0 }
         let quoted = #/`([^`\s]+\.swift)`/#
-        for file in SourceFile.documents() {
+        for file in SourceFile.documents {
             for match in file.text.matches(of: quoted) {
                 let name = String(match.1)
                 let isThere = paths.contains { $0.hasSuffix("/" + name) }
@@ -93,8 +89,8 @@ import Testing
     @Test func pagesThatTheCodeNamesExist() {
         let page = #/docs\/[\w\/.-]+\.md/#
         for file in SourceFile.programs + SourceFile.swift(in: "Tests") {
-            for match in file.text.matches(of: page) where !SourceTree.exists(SourceTree.root + "/" + match.0)
-            {
+            for match in file.textLines(with: "docs/").flatMap({ $0.matches(of: page) })
+            where !SourceTree.exists(SourceTree.root + "/" + match.0) {
                 Issue.record("\(file.path) names \(match.0), which is not there")
             }
         }
@@ -102,7 +98,7 @@ import Testing
 
     /// The code says why by citing the protocol's sections by title; a title that is gone explains nothing.
     @Test func citedSectionsOfTheProtocolExist() throws {
-        let pages = SourceFile.documents().filter { $0.path.hasPrefix("docs/internals/") }
+        let pages = SourceFile.documents.filter { $0.path.hasPrefix("docs/internals/") }
         let titles = pages.flatMap { page in
             page.textLines.filter { $0.hasPrefix("#") }.map { String($0.drop { $0 == "#" || $0 == " " }) }
         }
@@ -110,7 +106,10 @@ import Testing
         let citation = #/\(protocol: ([^);,]+)/#
         let wrapped = #/\n\s*\/\/\/?\s*/#
         for file in SourceFile.programs {
-            for match in file.text.replacing(wrapped, with: " ").matches(of: citation) {
+            let citing = SourceFile.lines(with: ["(protocol:"], in: file.text).flatMap {
+                file.textLines[$0...].prefix(2)
+            }
+            for match in citing.joined(separator: "\n").replacing(wrapped, with: " ").matches(of: citation) {
                 let title = String(match.1)
                 if !titles.contains(title) { Issue.record("\(file.path) cites '\(title)'") }
             }

@@ -80,7 +80,9 @@ import Testing
         let words = #/\bnow\(\)\s*[-+<>]|clock_timestamp|current_timestamp|replay_timestamp|localtimestamp/#
         for path in Self.product where path.contains(#/^Sources.(Postgres|Backup|Migration)/#) {
             let text = try SourceTree.read(SourceTree.root + "/" + path)
-            let queries = text.split(separator: "\n").filter { !$0.contains("BootClock.now()") }
+            let queries = SourceFile(path: path, text: text).textLines(with: "now()", "timestamp").filter {
+                !$0.contains("BootClock.now()")
+            }
             #expect(!queries.contains { $0.contains(words) }, "\(path) asks Postgres for the time")
         }
     }
