@@ -1,3 +1,5 @@
+import Glibc
+import Platform
 import Supervision
 import TestSupport
 import Testing
@@ -5,6 +7,30 @@ import Testing
 @testable import Postgres
 
 struct CheckpointTests {
+    @Test(.requiresPostgres) func aCheckpointIsAwaitedWhileItWritesAndIsWanted() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.slowCheckpoints() } }
+    }
+
+    private static func slowCheckpoints() throws {
+        let a = try Instance("a")
+        try a.found()
+        let found = try a.sql("select pid from pg_stat_activity where backend_type = 'checkpointer'")
+        let pid = try #require(found.flatMap { Int32($0) })
+        func failure(timeout: Duration, isWanted: Bool = true) throws -> PostgresError.Kind? {
+            let session = try a.context.openSession()
+            do throws(PostgresError) { try session.checkpoint(timeout: timeout) { isWanted } } catch {
+                return error.kind
+            }
+            return nil
+        }
+        #expect(try Files.readText("/proc/\(pid)/io").contains("wchar"), "progress can't be seen")
+        kill(pid, SIGSTOP)
+        #expect(try failure(timeout: .seconds(1)) == .timedOut)
+        #expect(try failure(timeout: .seconds(86_400), isWanted: false) == .cancelled)
+        kill(pid, SIGCONT)
+        #expect(try failure(timeout: .seconds(600)) == nil)
+    }
+
     @Test(.requiresPostgres) func aSuccessorHasLittleOfASegmentToFetchAgain() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
