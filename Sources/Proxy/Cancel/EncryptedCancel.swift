@@ -16,6 +16,7 @@ final class EncryptedCancel: @unchecked Sendable {
     private var hold: ReplyHold?
     private var peers: [PeerHold] = []
     private var isOver = false
+    private var laterMark: UInt64?
 
     private var cancelHandler: CancelHandler { worker.cancelHandler }
 
@@ -39,8 +40,8 @@ final class EncryptedCancel: @unchecked Sendable {
     func end(_ outcome: ReplyHold.Outcome) {
         cancelHandler.loop.post { [self] in
             isOver = true
-            hold?.end(outcome)
-            for peer in peers { peer.end(outcome) }
+            hold?.end(outcome, since: laterMark)
+            for peer in peers { peer.end(outcome, since: laterMark) }
             (hold, peers) = (nil, [])
         }
     }
@@ -65,7 +66,7 @@ final class EncryptedCancel: @unchecked Sendable {
         func count(isSafe: Bool) {
             (left, isComplete) = (left - 1, isComplete && isSafe)
             guard left == 0, !isOver else { return }
-            if isComplete { deliver() } else { deliverOnceReplicated() }
+            if isComplete { deliverOnceQuiet() } else { deliverOnceReplicated() }
         }
         let request = HoldRequest(epoch: primary.epoch, mark: mark)
         hold = ReplyHold(cancelHandler: cancelHandler, primary: primary, mark: mark)
@@ -79,6 +80,24 @@ final class EncryptedCancel: @unchecked Sendable {
                 || clientHosts?.contains(address.host) ?? true
             return PeerHold(request, to: address, cancelHandler: cancelHandler) { answer in
                 count(isSafe: answer == .holding || answer == .absent && !hasSessions)
+            }
+        }
+    }
+
+    /// While commits are stalled, any session that runs during the cancel may be closed. But the held replies
+    /// soon leave those with short statements idle, and a mark from then on clears them.
+    private func deliverOnceQuiet() {
+        if finding == .likelyLogin { return deliver() }
+        var go: ((UInt64?) -> Void)? = { [self] mark in
+            laterMark = mark
+            if !isOver { deliver() }
+        }
+        let (control, epoch) = (cancelHandler.control, primary.epoch)
+        control?.ask(ProxyQuestion(epoch: epoch, .copies)) { if $0 == .copied { go.take()?(nil) } }
+        cancelHandler.loop.after(Limit.quieting) {
+            guard let go = go.take() else { return }
+            control?.ask(ProxyQuestion(epoch: epoch, .mark)) {
+                if case .marked(let mark, _) = $0 { go(mark) } else { go(nil) }
             }
         }
     }

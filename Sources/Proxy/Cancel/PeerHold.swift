@@ -3,7 +3,8 @@ internal import Platform
 
 /// The first packet with which one proxy asks another for a `ReplyHold`, on the port of the clients.
 ///
-/// The other proxy answers `H` once it holds. Then it gets one byte, the `ReplyHold.Outcome`.
+/// The other proxy answers `H` once it holds. Then it gets one byte, the `ReplyHold.Outcome`, and may get
+/// a later mark with it. Judging by the first mark, as release 0.4 does, only holds more sessions.
 struct HoldRequest: Equatable {
     static let code: UInt32 = 80_877_199
     static let length = 24
@@ -31,7 +32,7 @@ final class PeerHold {
     private var answered: ((Answer) -> Void)?
     /// Set once the other proxy holds.
     private var connection: Int32?
-    private var outcome: ReplyHold.Outcome?
+    private var ending: [UInt8]?
 
     /// - Parameter answered: called once. A proxy that did not answer the last request in time is not waited
     ///   for, so that a dead machine does not slow down each login.
@@ -56,10 +57,9 @@ final class PeerHold {
         }
     }
 
-    func end(_ outcome: ReplyHold.Outcome) {
-        self.outcome = outcome
-        if let connection { send(outcome, on: connection) }
-        connection = nil
+    func end(_ outcome: ReplyHold.Outcome, since laterMark: UInt64?) {
+        ending = [outcome.rawValue] + (laterMark?.bigEndianBytes ?? [])
+        if let ending, let connection = connection.take() { send(ending, on: connection) }
     }
 
     private func conclude(_ fd: Int32, _ byte: UInt8?, isInTime: Bool) {
@@ -70,10 +70,10 @@ final class PeerHold {
         }
         guard byte == HoldRequest.holding else {
             // A proxy that reads the request late must not take the close for a lost outcome.
-            send(.login, on: fd)
+            send([ReplyHold.Outcome.login.rawValue], on: fd)
             return tell(byte == nil ? .absent : .refused)
         }
-        if let outcome { send(outcome, on: fd) } else { connection = fd }
+        if let ending { send(ending, on: fd) } else { connection = fd }
         tell(.holding)
     }
 
@@ -82,9 +82,9 @@ final class PeerHold {
         answered = nil
     }
 
-    private func send(_ outcome: ReplyHold.Outcome, on fd: Int32) {
+    private func send(_ ending: [UInt8], on fd: Int32) {
         // A proxy that does not get the byte takes the outcome for unknown, which is safe.
-        _ = try? Sockets.write(fd, [outcome.rawValue])
+        _ = try? Sockets.write(fd, ending)
         close(fd)
     }
 }
@@ -114,10 +114,11 @@ extension CancelHandler {
             // If the write fails, the read below finds the connection closed.
             _ = try? Sockets.write(fd, [HoldRequest.holding])
             loop.once(fd, .read, until: .after(Limit.hold)) { [self] isReady in
-                let byte = isReady ? Sockets.take(from: fd)?.first : nil
+                let ending = isReady ? Sockets.take(from: fd) ?? [] : []
                 close(fd)
                 servedHolds -= 1
-                hold.end(byte.flatMap(ReplyHold.Outcome.init) ?? .unknown)
+                let laterMark = ending.count == 9 ? UInt64(bigEndianBytes: ending[1...]) : nil
+                hold.end(ending.first.flatMap(ReplyHold.Outcome.init) ?? .unknown, since: laterMark)
             }
         }
     }

@@ -34,9 +34,9 @@ final class ReplyHold {
         }
     }
 
-    func end(_ outcome: Outcome) {
+    func end(_ outcome: Outcome, since laterMark: UInt64?) {
         guard outcome == .signalled else { return release(touchedPorts: outcome == .login ? [] : nil) }
-        let question = ProxyQuestion(epoch: primary.epoch, .touched(since: mark))
+        let question = ProxyQuestion(epoch: primary.epoch, .touched(since: laterMark ?? mark))
         cancelHandler.ask(question, until: .after(Limit.cancel)) { [self] answer in
             guard case .touched(let ports) = answer else { return release(touchedPorts: nil) }
             release(touchedPorts: ports)

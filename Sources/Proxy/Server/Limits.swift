@@ -65,6 +65,8 @@ enum Limit {
     static let secondAnswer = Duration.milliseconds(100)
     /// A hold that another proxy asked for: more than it takes to prepare, deliver and await a cancel.
     static let hold = cancel * 4
+    /// While commits are stalled, a cancel inside TLS waits so long for other sessions' statements to end.
+    static let quieting = Duration.milliseconds(250)
     static let servedHolds = 256
     /// Connections to the control socket; agents, and people who ask for the state.
     static let controlConnections = 16

@@ -50,24 +50,23 @@ extension RealPostgres {
                 let ways = Self.clients.enumerated().map {
                     ($1, endpoints[$0 % 3], endpoints[($0 + $0 / 3 + 1) % 3])
                 }
-                func cancelSleeps() throws {
+                let watch = try Session(primary.database, within: .seconds(10))
+                func cancelSleeps(isStalled: Bool) throws {
                     for (client, endpoint, other) in ways {
+                        let next = "pg_snapshot_xmax(pg_current_snapshot())::text::bigint"
+                        let before = try #require(try watch.value("select \(next)"))
                         let told = try client.cancel(
                             "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoint, through: other)
-                        #expect(told == "error 57014", "\(client)")
+                        // Postgres does not record whose a commit is: autovacuum's could be the cancelled session's.
+                        let mayClose = try isStalled && watch.value("select \(next) > \(before)") == "t"
+                        #expect(told == "error 57014" || told == "closed" && mayClose, "\(client)")
                     }
                 }
-                try cancelSleeps()
+                try cancelSleeps(isStalled: false)
 
-                // Autovacuum must have nothing to do: during a cancel its commit could be any session's.
-                for database in ["template1", "postgres"] {
-                    try Session(primary.database.to(database), within: .seconds(10))
-                        .run("vacuum analyze", within: Arena.timeout)
-                }
-                let readers = try endpoints.map(Reader.init)
+                let readers = try endpoints.map { try Reader(at: $0) }
                 let walsenders = try primary.stopWalsenders()
-                try cancelSleeps()
-                let watch = try Session(primary.database, within: .seconds(10))
+                try cancelSleeps(isStalled: true)
                 for (count, (client, endpoint, other)) in ways.enumerated() {
                     let told = try client.cancel(
                         "set client_min_messages = error; insert into t values (1)", waitingFor: "SyncRep",
@@ -83,6 +82,31 @@ extension RealPostgres {
                         "insert into t values (2)", waitingFor: "", at: endpoint, through: endpoints[0])
                     #expect(["closed", "error 57014"].contains(told))
                 }
+                for process in walsenders { Processes.signal(SIGCONT, process) }
+            }
+        }
+
+        @Test(
+            "A cancel spares sessions with short statements, though others commit meanwhile", .tags(.slow),
+            arguments: [false, true])
+        func busyNeighbours(withWriter: Bool) throws {
+            try Self.withCluster { cluster, primary in
+                let endpoints = cluster.entrances
+                // It computes for 20 ms, as a sleeping reader seems to do while it waits for a processor.
+                let spin = "do $$ begin while clock_timestamp() < now() + '20 ms' loop end loop; end $$"
+                let write = "set synchronous_commit = local; insert into t select 0 from pg_sleep(0.002)"
+                let writers = try withWriter ? [Reader(at: primary.database, write)] : []
+                let readers = try endpoints.map { try withWriter ? Reader(at: $0) : Reader(at: $0, spin) }
+                let walsenders = try primary.stopWalsenders()
+                let slept = try Self.newest.cancel(
+                    "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoints[0], through: endpoints[1])
+                // The writer's commit could be that of the cancelled session.
+                #expect(slept == "error 57014" || slept == "closed")
+                let told = try Self.newest.cancel(
+                    "insert into t values (1)", waitingFor: "SyncRep", at: endpoints[1], through: endpoints[2]
+                )
+                #expect(told == "closed")
+                for reader in readers + writers { #expect(reader.stop() == nil) }
                 for process in walsenders { Processes.signal(SIGCONT, process) }
             }
         }
@@ -170,15 +194,15 @@ extension RealPostgres.VersionTests {
     }
 }
 
-/// A session that reads all the time.
+/// A session that runs one statement all the time.
 private final class Reader: Sendable {
     private let state = Mutex<(isStopped: Bool, failure: String?)>((false, nil))
 
-    init(at endpoint: Endpoint) throws {
+    init(at endpoint: Endpoint, _ statement: String = "select pg_sleep(0.02)") throws {
         try Thread.start(name: "reader") { [self] in
             do {
                 let session = try Session(endpoint, within: .seconds(30))
-                while !state.withLock({ $0.isStopped }) { try session.run("select pg_sleep(0.02)") }
+                while !state.withLock({ $0.isStopped }) { try session.run(statement) }
             } catch {
                 state.withLock { $0.failure = "\(error)" }
             }
