@@ -143,9 +143,9 @@ struct ProgramTests {
             #expect(try agent.state()?.epoch == 3)
             let cancel = try #require(try proxy?.connect())
             try cancel.send(Packet.cancel)
-            let asked = BootClock.now()
             #expect(try cancel.receiveToEnd() == [])
-            #expect(asked.elapsed < Limit.cancel, "the agent did not answer")
+            // A proxy that got no answer would have asked again.
+            #expect(reports.questions.withLock { $0 } == round)
             if round == 1 {
                 try proxy?.process.signal(SIGKILL)
                 _ = proxy?.process.wait()
@@ -158,6 +158,7 @@ struct ProgramTests {
 
 /// What a `ProxyClient` reported, from its thread to the test's.
 private final class Reports: Sendable {
+    let questions = Mutex(0)
     private let list = Mutex<[ProxyClient.Report]>([])
     var all: [ProxyClient.Report] { list.withLock { $0 } }
     func add(_ report: ProxyClient.Report) { list.withLock { $0.append(report) } }
@@ -175,7 +176,9 @@ private final class Agent: @unchecked Sendable {
         client = ProxyClient(
             loop: loop, runtimeDirectory: directory, session: 7, cluster: "main",
             question: { question, answer in
-                if question.subject == .client(process: 7) { answer(.client(nil)) }
+                guard question.subject == .client(process: 7) else { return }
+                reports.questions.withLock { $0 += 1 }
+                answer(.client(nil))
             },
             report: { reports.add($0) })
         thread = try Thread.start(name: "agent") { loop.run() }

@@ -366,6 +366,7 @@ struct Words {
         report.holdsReplacedData = command.has("holds-replaced") ? true : nil
         report.notReady =
             command.has("not-ready") ? [ReadinessFault(.start, "no start", remedy: "edit")] : nil
+        if command.has("temporary") { report.notReady?[0].reasonCode = .temporary }
         return report
     }
 

@@ -2,7 +2,7 @@ internal import FoundationEssentials
 
 extension Machine {
     /// Where scripts/pgbackrest and scripts/seaweedfs put what they fetch, for root and for other users.
-    static func fetched(_ path: String) -> String? {
+    public static func fetched(_ path: String) -> String? {
         ["/var/cache", "\(ProcessInfo.processInfo.environment["HOME"] ?? "")/.cache"]
             .map { "\($0)/matriarch-test/\(path)" }.first(where: FileManager.default.isExecutableFile)
     }

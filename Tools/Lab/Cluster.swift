@@ -143,12 +143,12 @@ public final class Cluster: Sendable {
     /// As `isWhole`, and every report is from after what happened last.
     public var isSettled: Condition { .settled(nodes.map(\.name)) }
 
-    /// All members are healthy, vote, and count for commits: the next failure loses nothing.
+    /// All members are healthy, and as many vote and count for commits as their zones allow: the next failure
+    /// loses nothing.
     public var bearsALoss: Condition {
-        let (whole, count) = (isWhole, nodes.count)
-        return Condition("\(whole.what), all vote and all copies count") { view in
-            whole.holds(view) && view.members.allSatisfy(\.voter)
-                && view.synchronous.standbys.count == count - 1
+        let (whole, layout) = (isWhole, ZoneLayout(nodes))
+        return Condition("\(whole.what), with the votes and synchronous standbys that the zones allow") {
+            whole.holds($0) && layout.hasVoters($0) && layout.hasSynchronousStandbys($0)
         }
     }
 

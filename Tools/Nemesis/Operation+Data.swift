@@ -107,7 +107,7 @@ extension Operator {
         return "max_prepared_transactions is raised and a transaction is prepared; " + text
     }
 
-    /// The archive stays slow until the repairing, so a loss that follows meets a queue.
+    /// The archive stays slow until the repair, so a loss that follows meets a queue.
     fileprivate func slowArchiveDown() throws -> String {
         let primary = try cluster.primary()
         let session = try Session(primary.database, within: .seconds(30))
@@ -122,9 +122,11 @@ extension Operator {
     }
 
     /// conda-forge's new major may be older than Debian's newest minor, and then refuses its schema: 18.6
-    /// does not know the column option `pg_attver` of 15.20.
-    private func takeMinorUpdateBack() throws {
-        if updated.isEmpty { return }
+    /// does not know the column option `pg_attver` of 15.20. `MinorThenMajorTests` has packages that match.
+    private func takeMinorUpdateBack(ifItRefuses words: [String]) throws {
+        guard !updated.isEmpty,
+            desk.answer(to: words + ["--dry-run"], within: Self.timeout).output.contains("pg_attver")
+        else { return }
         for node in cluster.nodes where updated.contains(node.name) {
             try node.installMinorUpdate(to: .older)
         }
@@ -133,12 +135,12 @@ extension Operator {
         guard auditor.awaitRecovery() else { throw LabError("the cluster has not become green") }
     }
 
-    /// Upgrades, and leaves the last step to the repairing, so that the audit meets a cluster with a reserve.
+    /// Upgrades, and leaves the last step to the repair, so that the audit meets a cluster with a reserve.
     fileprivate func upgrade(then ending: String, whenDone: @escaping () -> Void) throws -> String {
         if let upgradedTo { return "the cluster runs PostgreSQL \(upgradedTo) already" }
-        try takeMinorUpdateBack()
         let programs = try PostgresInstallation.installed(Operation.newMajor).bin
         let words = ["upgrade", "--to", String(Operation.newMajor), "--bin-directory", programs]
+        try takeMinorUpdateBack(ifItRefuses: words)
         // What `inside-postgres` has left may be a true obstacle.
         if scene.hasMisconfiguration,
             let no = desk.answer(to: words + ["--dry-run"], within: Self.timeout).refusal

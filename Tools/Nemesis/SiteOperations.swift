@@ -14,9 +14,7 @@ enum SiteOperations {
             return before + "with clone_from = repository: \(admin.order(["reinit", node.name]))"
         },
         Operation(name: "zones", mayFollow: true) { admin in
-            // Spread evenly, all members vote and count, which the judges require.
-            let first = admin.draw([0, 1, 2])
-            let zones = admin.cluster.nodes.indices.map { ["a", "b", "c"][($0 + first) % 3] }
+            let zones = admin.cluster.nodes.map { _ in admin.draw(["a", "b", "c"]) }
             for (node, zone) in zip(admin.cluster.nodes, zones) { try node.configure(["zone": zone]) }
             return "the zones are \(zones.joined()); " + (try admin.replaceAgents(of: admin.cluster.nodes))
         },

@@ -62,6 +62,13 @@ enum Settled {
         return sender.flushed.behind(primary.postgres.position.lsn) <= 1 << 20
     }
 
+    private static func mayBeSynchronous(_ machine: Machine, of primary: Machine) -> Bool {
+        let member = machine.settings.member
+        let regions = [primary.settings.member.region] + primary.settings.synchronousRegions
+        return regions.contains(member.region) && !member.neverLeads && !member.tags.contains("nosync")
+            && isCaughtUp(machine, with: primary)
+    }
+
     /// A standby that an acknowledged write should count on, and does not.
     private static func uncounted(
         _ document: ClusterDocument, _ primary: Machine, in world: World
@@ -77,13 +84,15 @@ enum Settled {
             return able.count < 3 ? nil : "three copies are there, and the mode is still auto"
         }
         func isNear(_ id: MemberID) -> Bool {
-            let member = document.member(id)
-            return member?.zone == primary.settings.member.zone && member?.region == document.primaryRegion
+            let member = world.machine(id)?.settings.member
+            return member?.zone == primary.settings.member.zone
+                && member?.region == primary.settings.member.region
         }
         // A standby of another zone is synchronous without a vote too, and another region is another zone.
-        let synchronous = durability.target.members.filter { isCaughtUp(world.machine($0), with: primary) }
-        let hasZones = document.members.contains { $0.zone != nil }
-        let isSpread = hasZones && !(able + synchronous).allSatisfy(isNear)
+        let machines = document.members.compactMap { world.machine($0.id) }
+        let isSpread =
+            machines.contains { $0.settings.member.zone != nil }
+            && machines.contains { !isNear($0.id) && mayBeSynchronous($0, of: primary) }
         if isSpread, durability.target.members.count(where: isNear) > durability.target.acknowledgements {
             return "commits may stay in one zone"
         }

@@ -5,6 +5,8 @@ internal import Platform
 struct FirstPacketGate {
     enum Step {
         case following
+        /// The last proxy decides. This one only sees whether the client logs in.
+        case watching
         /// The packet waits until the proxies hold back the primary's replies.
         case preparing(EncryptedCancel)
         /// The server has the packet, and the proxies wait to hear what it was.
@@ -103,7 +105,7 @@ extension Session {
         gate?.tls.takeFromServer(toClient.pending)
         guard let gate else { return }
         switch gate.step {
-        case .following: if gate.tls.isAnswered, !toServer.isHeld { self.gate = nil }
+        case .following, .watching: if gate.tls.isAnswered, !toServer.isHeld { self.gate = nil }
         case .preparing: break
         case .delivered:
             if gate.tls.isLogin { return reportFirstPacket(.login) }
@@ -126,7 +128,7 @@ extension Session {
         switch gate?.step {
         case .preparing(let cancel): cancel.end(.login)
         case .delivered(let cancel): cancel.end(whenClosed: server.map { fcntl($0.fd, F_DUPFD_CLOEXEC, 0) })
-        case .following, nil: break
+        case .following, .watching, nil: break
         }
         gate = nil
     }

@@ -197,7 +197,7 @@ extension KeptSession {
         case .connecting: return session.isWaiting ? .movable : .busy
         case .reading, .loggingIn, .restoring, .listening: return .busy
         case .greeting, .relaying:
-            if !transcript.isLoggedIn { return BootClock.now() < answeredAt + Limit.answer ? .busy : nil }
+            if !transcript.isLoggedIn { return answeredAt.elapsed < Limit.answer ? .busy : nil }
             return isReplication || transcript.isConfused ? knownObstacle.map(Standing.unmovable) : .busy
         }
     }
@@ -211,8 +211,11 @@ extension KeptSession {
 }
 
 extension Session {
-    /// A client of this proxy whose bytes are only relayed.
-    var isUnkept: Bool { kept == nil && arrival == nil && stage == .relaying && !packet.isCancel }
+    /// A client of this proxy whose bytes are only relayed. The readiness check never logs in, and is none.
+    var isUnkept: Bool {
+        kept == nil && arrival == nil && stage == .relaying && !packet.isCancel
+            && gate?.tls.isAnswered != false
+    }
 
     /// A client on its way to the primary, which will be kept.
     fileprivate var isOpening: Bool {

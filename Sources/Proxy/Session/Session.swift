@@ -354,7 +354,11 @@ final class Session {
 
     private func startRelaying(after sent: Int = 0) {
         if let kept { return kept.logIn(after: sent) }
-        if isPooled || leg == .hop { gate = nil } else { login = LoginWatch(isEncrypted: gate != nil) }
+        if isPooled || leg == .hop {
+            if worker.primaryRoute?.keepsSessions == true { gate?.step = .watching } else { gate = nil }
+        } else {
+            login = LoginWatch(isEncrypted: gate != nil)
+        }
         beginTalk()
         toServer.pending = sent == 0 ? received : Array(received[sent...])
         if isGreeting { stage = .greeting } else { startTalking() }

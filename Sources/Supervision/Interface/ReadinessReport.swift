@@ -19,9 +19,10 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
     public var barsClients: Bool?
     /// A restart of Postgres would end the fault.
     public var restartRepairs: Bool?
+    public var reasonCode: ReasonCode?
 
     private enum CodingKeys: String, CodingKey {
-        case check, reason, remedy, barsClients
+        case check, reason, remedy, barsClients, reasonCode
         case restartRepairs = "restartMends"
     }
 

@@ -99,6 +99,6 @@ extension Node {
         let theirs = report(of: target)?.report
         let passes =
             theirs?.isProven == false || theirs?.notReady?.contains { $0.restartRepairs == true } == true
-        return passes ? .tryAgain(reason) : .refused(reason)
+        return passes || fault.reasonCode == .temporary ? .tryAgain(reason) : .refused(reason)
     }
 }

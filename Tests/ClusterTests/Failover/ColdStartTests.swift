@@ -34,9 +34,8 @@ extension RealPostgres {
                 let nodes = try inPlaces(cluster)
                 try nodes.losePower()
                 for node in nodes { try node.returnPower() }
+                // The boot wait would last for 60 s.
                 try cluster.until(cluster.isWhole, within: .seconds(50))
-                // The boot wait would have lasted for 60 s.
-                #expect(nodes.allSatisfy { $0.age.map { $0 < .seconds(60) } == true })
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
             }

@@ -205,7 +205,8 @@ extension RealPostgres {
                     return trial.writer.acknowledged.filter { $0.sent > away && names.contains($0.endpoint) }
                         .map { $0.at - $0.sent }.min()
                 }
-                #expect(try #require(quickest(cluster.nodes[..<3])) < .milliseconds(200))
+                let awaited = try cluster.primary().value("show synchronous_standby_names") ?? ""
+                #expect(awaited.contains("pg") && !far.contains { awaited.contains($0.name) }, "\(awaited)")
                 #expect(try #require(quickest(cluster.nodes[3...])) >= .milliseconds(200))
                 let begun = Moment.current
                 // The same under its other name, which tells it as any failover.

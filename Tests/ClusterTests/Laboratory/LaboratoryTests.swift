@@ -43,14 +43,13 @@ extension RealPostgres {
             let away: Duration = .seconds(1)
             waitUntil("a second passes without writes") { Moment.current - killed > away }
             try pair.second.promote()
-            let promoted = Moment.current
             let before = writer.count
             waitUntil("the writer writes again") { writer.count > before + 20 }
             writer.stop()
 
             let gap = writer.longestGap(since: killed)
             #expect(gap.length >= away)
-            #expect(gap.length < promoted - killed + .seconds(2))
+            #expect(!writer.acknowledged.contains { $0.at > gap.from && $0.at < gap.until })
             let kept = try writer.lost(readingFrom: pair.second.endpoint)
             #expect(kept.count < 20, "a streaming standby of an idle machine is at most some rows behind")
 

@@ -28,6 +28,14 @@ extension RealPostgres {
                 try cluster.until(
                     .whole(everybody.map(\.name)), seenBy: [old], within: .seconds(1200), every: .seconds(1))
 
+                // The long waits are for the fifty servers. They must not hide a leader that can't keep up.
+                let (leader, postmaster) = (try old.process(.agent), try old.process(.postmaster))
+                let (before, span) = (try Footprint.familySeconds(postmaster), Duration.seconds(20))
+                let share = try Footprint.measure([leader], over: span)[0].cpuShare
+                let postgres = (try Footprint.familySeconds(postmaster) - before) / span.seconds
+                print("the leader of fifty takes \(share) of a core, and its Postgres \(postgres)")
+                #expect(share < 0.1)
+
                 try old.losePower()
                 let left = everybody.filter { $0.name != old.name }
                 try cluster.until(.primary(isNot: old.name), seenBy: [left[0]], within: Arena.timeout)

@@ -223,13 +223,8 @@ private struct OperatorStory {
         }
         try boss.run("alter role postgres nologin; alter role matriarch_admin nologin")
         try standby.order("user", "create", "anna")
-        // If a readiness check meets the locked role, the standby is not ready until the primary repairs it.
-        try cluster.until("the switchover is done", within: Arena.timeout) {
-            let told = try standby.command(["switchover", "--to", standby.name], within: Arena.timeout)
-            let isLocked = told.error.contains("role \"matriarch_admin\" is not permitted to log in")
-            try #require([0, 75].contains(told.status) || isLocked, "\(told.error)")
-            return told.status == 0
-        }
+        let told = try standby.command(["switchover", "--to", standby.name], within: .seconds(150))
+        try #require(told.status == 0, "\(told.error)")
         try primary.order("user", "drop", "anna")
         let next = try Self.session(standby.database, "boss", "b")
         #expect(try next.value("select rolcanlogin from pg_roles where rolname = 'postgres'") == "f")

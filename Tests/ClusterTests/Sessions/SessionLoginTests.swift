@@ -1,4 +1,6 @@
+import Glibc
 import Lab
+import Platform
 import TestSupport
 import Testing
 
@@ -70,10 +72,15 @@ extension RealPostgres {
                     let name = "select client_dn from pg_stat_ssl where pid = pg_backend_pid()"
                     #expect(try session.outcome(of: name) == "/CN=app")
                 }
-                // A readiness check passes through too, for a moment.
-                try cluster.until("a dry run counts the three sessions") {
-                    try home.order("switchover", "--dry-run").output.contains("(3: the proxy only passes it")
-                }
+                // As the readiness check does, this client asks for TLS and does not log in.
+                let address = try #require(
+                    SocketAddress(host: home.entrance.host, port: UInt16(home.entrance.port)))
+                let probe = try Sockets.connectBlocking(to: address, timeout: Arena.timeout)
+                defer { close(probe) }
+                _ = try Sockets.write(probe, [0, 0, 0, 8, 4, 210, 22, 47])
+                #expect(Sockets.take(from: probe) == Array("S".utf8))
+                let plan = try home.order("switchover", "--dry-run").output
+                #expect(plan.contains("(3: the proxy only passes it through"), "\(plan)")
                 try stage.switchOver()
                 for session in certified { #expect(try session.outcome(of: "select").hasPrefix("ended: ")) }
             }

@@ -155,7 +155,10 @@ public final class ReadinessProbe: Sendable {
             try memory.libraries.run(facts, session, on: plan.own.member, at: instance, &report)
         } catch {
             if error.state?.category == "57" { return nil }
-            report.faults.append(ClientCheck.fault(of: error, plan.own.member))
+            var fault = ClientCheck.fault(of: error, plan.own.member)
+            // The primary's agent unlocks its own role.
+            if error.state?.isLockout == true { fault.reasonCode = .temporary }
+            report.faults.append(fault)
         }
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
