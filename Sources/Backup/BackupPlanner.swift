@@ -1,4 +1,4 @@
-internal import Postgres
+public import Postgres
 public import Supervision
 
 extension BackupSchedule {

@@ -108,7 +108,7 @@ public struct BackupRun: Sendable {
             from pg_control_checkpoint()
             """
         do {
-            let session = try instance.openSession(until: Deadline.after(.seconds(10)))
+            let session = try instance.openSession(until: .after(.seconds(10)))
             if try session.query(isRecorded, until: .after(Self.settlingTime)).value == "t" { return }
             try session.checkpoint(isWanted: isWanted)
         } catch { throw BackupError("Postgres has made no checkpoint since its promotion: \(error)") }

@@ -1,3 +1,4 @@
+internal import Platform
 internal import Supervision
 
 /// The members in their regions, and what happened.

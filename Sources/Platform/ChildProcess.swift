@@ -242,7 +242,7 @@ public final class ChildProcess {
         onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
     ) throws -> Exit? {
         repeat {
-            if let exit = wait(until: Deadline.after(interval), onOutput: onOutput) { return exit }
+            if let exit = wait(until: .after(interval), onOutput: onOutput) { return exit }
         } while try !deadline.isPast && isWanted()
         try stop(by: stopping.signal, within: stopping.within)
         return nil

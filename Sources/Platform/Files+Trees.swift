@@ -177,7 +177,7 @@ extension Files {
         if !exists(path) { return }
         // An hour is enough for any number of files; a hung disk must not hold the worker for ever.
         let (exit, _, error) = try ChildProcess.run(
-            "/bin/rm", ["-rf", "--one-file-system", path], until: Deadline.after(.seconds(3600)))
+            "/bin/rm", ["-rf", "--one-file-system", path], until: .after(.seconds(3600)))
         guard exit.isSuccess else { throw NotRemoved(description: "removing \(path): \(exit): \(error)") }
         try syncDirectory(directory(of: path))
     }

@@ -1,5 +1,5 @@
 internal import Platform
-internal import Postgres
+public import Postgres
 public import Supervision
 
 /// The answer to `matriarch backup list`. Times are seconds since 1970.

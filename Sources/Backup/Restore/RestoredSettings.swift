@@ -77,7 +77,7 @@ struct RestoredSettings {
         let place = ["-D", instance.dataDirectory, "-c", "data_directory=\(instance.dataDirectory)"]
         let (exit, _, said) = try ChildProcess.run(
             instance.program("postgres"), place + ["-c", "lc_messages=C", "-C", "port"],
-            environment: PrivateServer.environment, until: Deadline.after(.seconds(30)))
+            environment: PrivateServer.environment, until: .after(.seconds(30)))
         return exit.isSuccess ? [] : Set(said.matches(of: #/parameter "([^"]+)"/#).map { $0.1.lowercased() })
     }
 

@@ -7,8 +7,7 @@ extension CommandTable {
         CommandFlag(.s3Region, "REGION", help: "us-east-1 when left out"),
         CommandFlag(.s3UriStyle, "STYLE", help: "host or path; when left out, host for Amazon only"),
         CommandFlag(.s3CaFile, "FILE", help: "certificates (PEM) to trust in place of the system's"),
-        CommandFlag(
-            .s3KeyFile, "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
+        CommandFlag(.s3KeyFile, "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
         CommandFlag(.option, "KEY=VALUE", help: "an option of pgBackRest; may be repeated", repeated: true),
         CommandFlag(.optionFile, "FILE", help: "secret options, one on each line; - for stdin"),
     ]

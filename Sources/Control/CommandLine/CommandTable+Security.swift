@@ -39,8 +39,7 @@ extension CommandTable {
             flags: [
                 CommandFlag(.user, "ROLE", help: "the role that logs in"),
                 CommandFlag(.database, "NAME", help: "its database; replication for physical replication"),
-                CommandFlag(
-                    .address, "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
+                CommandFlag(.address, "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
                 CommandFlag(.tls, help: "the client uses TLS"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),

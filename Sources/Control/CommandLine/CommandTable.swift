@@ -177,8 +177,7 @@ public enum CommandTable {
                 aside. A node that comes back joins as a new member.
                 """,
             flags: [
-                CommandFlag(
-                    .region, "REGION", help: "the new primary region; the present one when left out"),
+                CommandFlag(.region, "REGION", help: "the new primary region; the present one when left out"),
                 CommandFlag(
                     .without, "NODES", help: "only if exactly these, such as pg1,pg2, are unreachable"),
                 dryRun, yes, noWait,

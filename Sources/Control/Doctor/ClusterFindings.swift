@@ -1,3 +1,4 @@
+internal import Platform
 public import Supervision
 
 extension StatusReport {

@@ -1,3 +1,4 @@
+internal import Consensus
 internal import CYAML
 
 /// Builds one document from libyaml's events (docs/decisions/0014-libyaml.md).

@@ -120,7 +120,7 @@ struct AdoptedRoles {
     func makeAlone() throws -> [String] {
         let (isSuccess, output, error) = try PrivateServer.runAlone(
             old, question + "\n" + statement, [("shared_buffers", "16MB"), ("huge_pages", "off")],
-            until: Deadline.after(.seconds(280)))
+            until: .after(.seconds(280)))
         guard isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
             let found = Found(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
         else {

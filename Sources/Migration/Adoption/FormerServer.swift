@@ -118,7 +118,7 @@ struct FormerServer {
 
     /// There are no rows without a session.
     func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
-        try session?.query(statement, values, until: Deadline.after(.seconds(30))) ?? Connection.Rows()
+        try session?.query(statement, values, until: .after(.seconds(30))) ?? Connection.Rows()
     }
 
     private func logIn(_ password: String?) -> Connection? {
@@ -159,7 +159,7 @@ struct FormerServer {
         guard let postmaster, let handle = try ProcessHandle(postmaster.entry) else { return }
         for _ in 1...2 { try session?.checkpoint(timeout: .seconds(3600)) }
         try handle.signal(SIGINT)
-        guard handle.waitUntilGone(until: Deadline.after(Self.stopTimeout)) else {
+        guard handle.waitUntilGone(until: .after(Self.stopTimeout)) else {
             throw PostgresError.refused(
                 "stopping Postgres",
                 "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: its server log says what it "

@@ -40,7 +40,7 @@ struct FormerService {
     private static func properties(of unit: String) -> [String: String] {
         let answer = try? ChildProcess.run(
             "/bin/systemctl", ["show", "--property=MainPID,Restart,UnitFileState", "--", unit],
-            until: Deadline.after(.seconds(10)))
+            until: .after(.seconds(10)))
         let pairs = (answer?.output ?? "").split(separator: "\n").map { $0.split(separator: "=") }
         return Dictionary(pairs.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
     }

@@ -56,7 +56,7 @@ extension PostgresInstance {
         guard let address = question.address else { return [] }
         let rules = try HBARule.all(in: try Files.readText(AccessRules.hbaFile(self)))
         let classes = try Files.readText(LoopbackClasses.file(self))
-        let matcher = try AccessMatcher(self, until: Deadline.after(.seconds(3)))
+        let matcher = try AccessMatcher(self, until: .after(.seconds(3)))
         let own = OwnNetworks(named: HostAddresses.lastWritten(for: self))
         var remarks: [String] = []
         for (member, host) in members.sorted(by: { $0.key < $1.key }) {
@@ -80,7 +80,7 @@ extension PostgresInstance {
     private func plainDecision(on question: AccessQuestion, _ policy: AccessPolicy?) throws -> AccessDecision
     {
         let generated = try Files.readText(AccessRules.hbaFile(self))
-        let rule = try AccessMatcher(self, until: Deadline.after(.seconds(3))).firstRule(
+        let rule = try AccessMatcher(self, until: .after(.seconds(3))).firstRule(
             of: try HBARule.all(in: generated), user: question.user, database: question.database,
             address: question.address, tls: question.tls)
         guard let rule else { return AccessDecision(remark: AccessRules.failure(in: generated)) }

@@ -12,7 +12,7 @@ extension PostgresInstance {
                 findings.append(Finding(.alarm, "access", failure, remedy: remedy))
             }
             let rules = try HBARule.all(in: generated)
-            let matcher = try AccessMatcher(self, until: Deadline.after(budget))
+            let matcher = try AccessMatcher(self, until: .after(budget))
             findings += try hostsslFindings(rules, matcher) + nameFindings(rules) + slotFindings(matcher)
             // The roles are the same on all members.
             if try matcher.query("select pg_is_in_recovery()").value == "f" {

@@ -91,7 +91,7 @@ extension PostgresInstance {
 
     private func reachWarnings(_ client: ClientRules, _ members: [String]) -> [AccessError] {
         do {
-            let matcher = try AccessMatcher(self, until: Deadline.after(.seconds(2)))
+            let matcher = try AccessMatcher(self, until: .after(.seconds(2)))
             func isShutOut(_ user: String?) throws -> Bool {
                 try matcher.openings(in: client.rules, for: user).allSatisfy { rule, network in
                     // A password rule for loopback also serves the machines of those members.

@@ -54,7 +54,7 @@ extension Accounts {
 
     private func isolatesApplications() throws(PostgresError) -> Bool {
         if let cluster { return cluster.isolatesApplications }
-        return try RoleMarker.isolatesApplications(by: session, until: Deadline.after(.seconds(10)))
+        return try RoleMarker.isolatesApplications(by: session, until: .after(.seconds(10)))
     }
 
     /// Finds the role and database of a detached app. The call is refused when the name is taken.

@@ -44,11 +44,11 @@ public struct Accounts {
         ]
         var parameters = target.merging(own) { $1 }
         let databases = [target["dbname"]].compactMap(\.self) + AgentDatabase.wellKnown.dropFirst()
-        session = try Connection.open(parameters, inOneOf: databases, until: Deadline.after(loginTime))
+        session = try Connection.open(parameters, inOneOf: databases, until: .after(loginTime))
         parameters["dbname"] = session.database
         if session.version.has(.transactionTimeout) {
             parameters["options"]? += SessionOptions.text(["transaction_timeout=0"])
-            _ = try session.query("set transaction_timeout = 0", until: Deadline.after(loginTime))
+            _ = try session.query("set transaction_timeout = 0", until: .after(loginTime))
         }
         self.parameters = parameters
         (self.loginTime, self.cluster) = (loginTime, cluster)
@@ -65,7 +65,7 @@ public struct Accounts {
     public static func refusal(of login: [String: String], within time: Duration) -> PostgresError? {
         let parameters = login.merging(["application_name": "matriarch"]) { $1 }
         do {
-            _ = try Connection.open(parameters, until: Deadline.after(time))
+            _ = try Connection.open(parameters, until: .after(time))
             return nil
         } catch { return error.state?.isClosedDatabase == true ? nil : error }
     }
@@ -137,14 +137,14 @@ public struct Accounts {
         // One at a time: there may be more databases than sessions left.
         for database in elsewhere {
             let target = try openSession(in: database)
-            _ = try target.query(dropping, until: Deadline.after(Accounts.timeout))
+            _ = try target.query(dropping, until: .after(Accounts.timeout))
         }
         try ask("drop role \(role.quoted)")
     }
 
     private func openSession(in database: String) throws(PostgresError) -> Connection {
         let target = parameters.merging(["dbname": database]) { $1 }
-        return try Connection.open(target, until: Deadline.after(loginTime))
+        return try Connection.open(target, until: .after(loginTime))
     }
 
     private func refusal(toDropping role: Role, _ doing: String) throws(PostgresError) -> PostgresError? {
@@ -253,15 +253,14 @@ public struct Accounts {
 
     @discardableResult
     func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
-        try session.query(statement, values, until: Deadline.after(Accounts.timeout))
+        try session.query(statement, values, until: .after(Accounts.timeout))
     }
 
     /// Runs several statements as one transaction.
     func askAtOnce(_ statements: [String]) throws(PostgresError) {
         // Statements that are sent as one text are one transaction, which the server commits before it
         // answers the last.
-        _ = try session.command(
-            statements.joined(separator: "; "), until: Deadline.after(Accounts.timeout))
+        _ = try session.command(statements.joined(separator: "; "), until: .after(Accounts.timeout))
     }
 
     /// Returns nil when there is no such role.

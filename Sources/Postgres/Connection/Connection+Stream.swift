@@ -68,7 +68,7 @@ extension Connection {
         let doing = "'\(statement.split(whereSeparator: \.isWhitespace).joined(separator: " ").prefix(80))'"
         func advance(_ events: Int32) throws {
             try cancellation.check(doing)
-            guard wait(for: Int16(events), until: Deadline.after(.milliseconds(100))) else { return }
+            guard wait(for: Int16(events), until: .after(.milliseconds(100))) else { return }
             guard PQconsumeInput(connection) == 1 else { throw broken(.lost, doing) }
         }
         guard send(statement, values, isBinary: isBinary) == 1, PQsetSingleRowMode(connection) == 1 else {

@@ -103,10 +103,10 @@ package struct Postmaster {
     }
 
     private func awaitEnd(_ receivers: [ProcessHandle]) throws {
-        for handle in receivers where !handle.waitUntilGone(until: Deadline.after(Self.timeout)) {
+        for handle in receivers where !handle.waitUntilGone(until: .after(Self.timeout)) {
             Log.warning("the walreceiver does not end: killing it", [("pid", String(handle.pid))])
             try handle.signal(SIGKILL)
-            guard handle.waitUntilGone(until: Deadline.after(Self.timeout)) else {
+            guard handle.waitUntilGone(until: .after(Self.timeout)) else {
                 throw PostgresError.refused(
                     "ending the walreceiver", "process \(handle.pid) can't be killed")
             }

@@ -68,8 +68,7 @@ package struct TrialServer {
             if let segment = lock.sharedMemoryID, shmctl(segment, IPC_RMID, nil) != 0, errno != EINVAL {
                 throw SystemError(call: "shmctl", code: errno, detail: directory)
             }
-            try ProcessTable.killAll(
-                inDirectory: directory, uid: geteuid(), until: Deadline.after(.seconds(5)))
+            try ProcessTable.killAll(inDirectory: directory, uid: geteuid(), until: .after(.seconds(5)))
         }
         try Files.removeTree(directory)
     }
@@ -104,7 +103,7 @@ package struct TrialServer {
         }
         var exit: ChildProcess.Exit?
         while exit == nil, !isUp(), !deadline.isPast {
-            exit = server.wait(until: Deadline.after(.milliseconds(10)))
+            exit = server.wait(until: .after(.milliseconds(10)))
         }
         let cameUp = isUp()
         if exit == nil {

@@ -30,12 +30,12 @@ struct OperationContext {
 
     /// Opens a session as the agent's own role.
     func openSession() throws(PostgresError) -> Connection {
-        try instance.openSession(until: Deadline.after(.seconds(5)))
+        try instance.openSession(until: .after(.seconds(5)))
     }
 
     /// Opens a session as the replication role on the source of a clone or a rewind.
     func openSession(at source: Upstream) throws(PostgresError) -> Connection {
-        try source.session(from: instance, until: Deadline.after(.seconds(15)))
+        try source.session(from: instance, until: .after(.seconds(15)))
     }
 
     func note(_ text: String) {
@@ -49,7 +49,7 @@ struct OperationContext {
     }
 
     func acceptsSessions() -> Bool {
-        (try? instance.openSession(until: Deadline.after(.seconds(1)))) != nil
+        (try? instance.openSession(until: .after(.seconds(1)))) != nil
     }
 
     private static let queryTimeout = Duration.seconds(10)

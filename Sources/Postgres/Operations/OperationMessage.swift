@@ -1,3 +1,5 @@
+internal import Platform
+
 public enum OperationMessage: Hashable, Sendable {
     /// How far the operation is. The next progress message replaces this one.
     case progress(String)

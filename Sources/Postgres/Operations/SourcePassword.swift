@@ -21,7 +21,7 @@ struct SourcePassword {
         // Under the standby's own name it would show as that standby in pg_stat_replication.
         let own = ["password": password, "replication": "true", "application_name": "matriarch_password"]
         let parameters = source.parameters(from: instance).merging(own) { $1 }
-        _ = try Connection.open(parameters, until: Deadline.after(Self.timeout))
+        _ = try Connection.open(parameters, until: .after(Self.timeout))
     }
 
     /// The order with the passwords that its sources accept. `Follow` asks for its own, and only when no

@@ -181,8 +181,7 @@ public struct PgBackRest: Sendable {
             }
         } catch { throw BackupError("pgBackRest can't be run: \(error)") }
         guard let exit else {
-            throw BackupError(
-                "pgBackRest " + (deadline.isPast ? "did not end in time" : "was stopped"))
+            throw BackupError("pgBackRest " + (deadline.isPast ? "did not end in time" : "was stopped"))
         }
         if exit.isSuccess { return child.captured(.output) + (withWarnings ? child.captured(.error) : "") }
         let error = child.captured(.error)

@@ -112,7 +112,7 @@ package struct PushScript {
             else { continue }
             // The one that Postgres waits for exits with an error, and is run again.
             try process.signal(command == "archive-push" ? SIGTERM : SIGKILL)
-            _ = process.waitUntilGone(until: Deadline.after(.seconds(1)))
+            _ = process.waitUntilGone(until: .after(.seconds(1)))
         }
         for path in locks.map({ "\(tool.directory)/\($0)" }) + [spool] { try Files.removeTree(path) }
     }

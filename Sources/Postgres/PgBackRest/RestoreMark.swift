@@ -16,7 +16,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
     /// Has the local primary commit, end its segment and archive it. Blocks.
     public init(on instance: PostgresInstance) throws {
         let deadline = Deadline.after(Self.timeout)
-        let session = try instance.openSession(until: Deadline.after(.seconds(5)))
+        let session = try instance.openSession(until: .after(.seconds(5)))
         func row(_ statement: String, _ values: [String] = []) throws -> [String] {
             try session.query(statement, values, until: deadline + .seconds(2)).first?.map { $0 ?? "" }
                 ?? []

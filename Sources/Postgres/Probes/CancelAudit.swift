@@ -72,7 +72,7 @@ public final class CancelAudit {
             guard let mark else { return }
             let id = UInt64.random(in: 0...UInt64.max)
             marks[id] = mark
-            finder.loop.at(Deadline.after(Self.markLife)) { [weak self] in self?.marks[id] = nil }
+            finder.loop.after(Self.markLife) { [weak self] in self?.marks[id] = nil }
             done(id, Set(mark.backends.values.map(\.host)))
         }
     }
@@ -84,7 +84,7 @@ public final class CancelAudit {
         guard let mark = marks[id] else { return done(nil) }
         finder.run(Self.readBackends) { [self] first in
             guard let first else { return }
-            finder.loop.at(Deadline.after(Self.grace)) { [self] in
+            finder.loop.after(Self.grace) { [self] in
                 finder.run({ line throws(PostgresError) in try Self.compare(mark, first, line) }) {
                     if let finding = $0 { done(finding) }
                 }

@@ -88,7 +88,7 @@ public final class ClientFinder {
             done(nil)
         }
         if let hangUp { loop.cancel(hangUp) }
-        hangUp = loop.at(Deadline.after(rest)) { [weak self] in
+        hangUp = loop.after(rest) { [weak self] in
             // If the job is refused, other queries are queued, and they restart the timer.
             try? self?.worker.submit({ line.hangUp() }, then: {})
         }

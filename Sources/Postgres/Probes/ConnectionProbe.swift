@@ -46,7 +46,7 @@ public final class ConnectionProbe: Sendable {
         var damage: String?
         do throws(PostgresError) {
             let session = try instance.openSession(
-                with: instance.clientParameters, until: Deadline.after(Self.untilItEnds))
+                with: instance.clientParameters, until: .after(Self.untilItEnds))
             let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isBorrowed
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
             fault = isPlain ? nil : try examine(session)
@@ -66,16 +66,15 @@ public final class ConnectionProbe: Sendable {
 
     /// - Returns: what the operator should repair; nil when nothing.
     private func examine(_ session: Connection) throws(PostgresError) -> String? {
-        let slots = try session.query(Self.slots, until: Deadline.after(Self.untilItEnds))
-        let unread = try session.query(SettingsWatch.unread, until: Deadline.after(Self.untilItEnds))
+        let slots = try session.query(Self.slots, until: .after(Self.untilItEnds))
+        let unread = try session.query(SettingsWatch.unread, until: .after(Self.untilItEnds))
         return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }
 
     /// - Returns: why it failed; nil when it did not.
     private func rememberDatabases(_ session: Connection) -> String? {
         do {
-            try AgentDatabase(instance: instance).remember(
-                by: session, until: Deadline.after(Self.untilItEnds))
+            try AgentDatabase(instance: instance).remember(by: session, until: .after(Self.untilItEnds))
             return nil
         } catch { return "the agent can't record the list of databases: \(error)" }
     }

@@ -131,7 +131,7 @@ public final class StatisticsSampler: Sendable {
     ) throws(PostgresError) -> Answer {
         let began = BootClock.now()
         var rows: [[String?]] = []
-        do { rows = try session.query(question.statement, until: Deadline.after(Self.timeout)).cells } catch {
+        do { rows = try session.query(question.statement, until: .after(Self.timeout)).cells } catch {
             // One that takes too long must not cost the others.
             guard case .server = error.kind, !session.isBroken else { throw error }
             warning.log("some metrics are missing", [("error", error.description)])

@@ -67,6 +67,6 @@ public final class WriteProbe: Sendable {
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         _ = try usable.query(
             SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true)",
-            [level], until: Deadline.after(Self.untilItEnds))
+            [level], until: .after(Self.untilItEnds))
     }
 }

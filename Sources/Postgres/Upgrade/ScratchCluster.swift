@@ -70,7 +70,7 @@ struct ScratchCluster {
 
     private func awaitSession(of server: ChildProcess) throws -> Connection {
         let deadline = Deadline.after(Self.startTimeout)
-        while server.wait(until: Deadline.after(.milliseconds(20))) == nil {
+        while server.wait(until: .after(.milliseconds(20))) == nil {
             do { return try Connection.open(parameters, until: deadline) } catch {
                 if deadline.isPast { throw error }
             }

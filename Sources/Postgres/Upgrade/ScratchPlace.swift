@@ -41,7 +41,6 @@ struct ScratchPlace {
         let deadline = Deadline.after(endTimeout)
         for process in try servers() { try ProcessHandle(process)?.signal(SIGQUIT) }
         while try !servers().isEmpty, !deadline.isPast { Deadline.pause(.milliseconds(20)) }
-        _ = try ProcessTable.killAll(
-            inDirectory: directory, uid: OwnUser.uid, until: Deadline.after(endTimeout))
+        _ = try ProcessTable.killAll(inDirectory: directory, uid: OwnUser.uid, until: .after(endTimeout))
     }
 }

@@ -116,7 +116,7 @@ struct UpgradeFiles {
     static func run(_ program: String, _ arguments: [String]) throws {
         let environment = ["PATH": "/usr/bin:/bin", "LC_ALL": "C"]
         let (exit, _, error) = try ChildProcess.run(
-            program, arguments, environment: environment, until: Deadline.after(.seconds(3600)))
+            program, arguments, environment: environment, until: .after(.seconds(3600)))
         guard exit.isSuccess else {
             throw PostgresError.refused(program, "\(exit): \(PostgresInstance.errorLines(error))")
         }

@@ -22,7 +22,7 @@ struct UpgradeRehearsal {
     /// Leaves out what would reach beyond the copy: tablespaces, subscriptions and passwords.
     private func copySchema(to old: ScratchCluster) throws -> [Finding] {
         let dump = UpgradeCheck(instance).place.directory + "/schema.sql"
-        let database = try instance.openSession(until: Deadline.after(.seconds(5))).database
+        let database = try instance.openSession(until: .after(.seconds(5))).database
         try old.run(
             "pg_dumpall",
             [

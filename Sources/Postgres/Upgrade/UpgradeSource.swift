@@ -45,7 +45,7 @@ struct UpgradeSource {
         """
 
     init(of instance: PostgresInstance) throws {
-        let session = try instance.openSession(until: Deadline.after(.seconds(5)))
+        let session = try instance.openSession(until: .after(.seconds(5)))
         func rows(_ question: String) throws -> [[String]] { try Self.rows(question, by: session) }
         firstRole = try rows("select rolname from pg_roles where oid = 10").joined().joined()
         hasChecksums = try rows("select current_setting('data_checksums')") == [["on"]]
@@ -95,7 +95,7 @@ struct UpgradeSource {
 
     private mutating func visit(_ database: String, of instance: PostgresInstance) throws {
         let session = try Connection.open(
-            instance.localParameters, inOneOf: [database], until: Deadline.after(.seconds(5)))
+            instance.localParameters, inOneOf: [database], until: .after(.seconds(5)))
         for name in try Self.rows("select extname from pg_extension", by: session).joined() {
             extensions[name, default: []].append(database)
         }
@@ -108,6 +108,6 @@ struct UpgradeSource {
     }
 
     static func rows(_ question: String, by session: Connection) throws -> [[String]] {
-        try session.query(question, until: Deadline.after(queryTimeout)).cells.map { $0.map { $0 ?? "" } }
+        try session.query(question, until: .after(queryTimeout)).cells.map { $0.map { $0 ?? "" } }
     }
 }

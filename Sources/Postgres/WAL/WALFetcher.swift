@@ -58,14 +58,14 @@ struct WALFetcher {
 
     private func session(at source: Upstream) throws -> Connection {
         if let kept = sessions.kept[source.member], !kept.isBroken { return kept }
-        let session = try source.session(from: instance, until: Deadline.after(Self.timeout))
+        let session = try source.session(from: instance, until: .after(Self.timeout))
         sessions.kept[source.member] = session
         return session
     }
 
     /// Where a primary's flushed WAL ends now.
     static func position(of source: Upstream, by session: Connection) throws -> LSN {
-        let text = try session.query("select pg_current_wal_flush_lsn()", until: Deadline.after(timeout))
+        let text = try session.query("select pg_current_wal_flush_lsn()", until: .after(timeout))
             .value
         guard let position = text.flatMap({ LSN($0) }) else {
             throw PostgresError(.lost, "asking \(source.member) for its position", "no answer")
@@ -92,7 +92,7 @@ struct WALFetcher {
             let piece = try session.bytes(
                 "select pg_read_binary_file($1, $2, $3, false)",
                 ["pg_wal/" + name, String(bytes.count), String(Self.pieceBytes)],
-                until: Deadline.after(Self.timeout))
+                until: .after(Self.timeout))
             try cancellation.check("fetching \(name)")
             guard let piece, !piece.isEmpty else { break }
             bytes += piece

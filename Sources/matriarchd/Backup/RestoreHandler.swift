@@ -92,7 +92,7 @@ final class RestoreHandler {
             case .failure(let error): done(Answer(refusal: "\(me): \(error)"))
             case .success(let mark) where mark.failure != nil: done(Answer(mark: mark))
             case .success(let mark):
-                awaitFormerWAL(until: Deadline.after(Self.catchingUp)) { done(Answer(mark: mark)) }
+                awaitFormerWAL(until: .after(Self.catchingUp)) { done(Answer(mark: mark)) }
             }
         }
     }

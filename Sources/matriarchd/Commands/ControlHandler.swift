@@ -94,8 +94,7 @@ final class ControlHandler: ControlServerDelegate {
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
         case .upgradeRollback: helpers.rollback.take(call)
         case .clusterPromote:
-            call.submit(
-                .promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
+            call.submit(.promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:

@@ -57,7 +57,7 @@ final class Doctor {
         do {
             try worker.submit(
                 { Doctor.slowFindings(configuration, members) + secret() },
-                until: Deadline.after(Doctor.timeout), then: conclude)
+                until: .after(Doctor.timeout), then: conclude)
         } catch { conclude(nil) }
     }
 

@@ -285,8 +285,7 @@ final class GuardKeeper {
                 )
                 return nil
             }
-            try ProcessTable.killAll(
-                inDirectory: directory, uid: geteuid(), until: .after(.seconds(5)))
+            try ProcessTable.killAll(inDirectory: directory, uid: geteuid(), until: .after(.seconds(5)))
             return nil
         } catch { return "\(error)" }
     }

@@ -104,7 +104,7 @@ struct NodeRelease {
             guard let entry, let process = try ProcessHandle(entry) else { continue }
             for signal in [SIGTERM, SIGKILL] where !process.hasEnded {
                 try process.signal(signal)
-                _ = process.waitUntilGone(until: Deadline.after(timeout))
+                _ = process.waitUntilGone(until: .after(timeout))
             }
         }
     }

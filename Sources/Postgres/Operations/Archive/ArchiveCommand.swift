@@ -146,7 +146,7 @@ struct ArchiveCommand {
             workingDirectory: context.instance.dataDirectory, standardOutput: .capture(limit: 4096),
             standardError: .capture(limit: 4096), deathSignal: SIGKILL)
         let exit = try child.finish(
-            until: Deadline.after(limit), every: .milliseconds(10), stopping: (SIGKILL, .seconds(1)),
+            until: .after(limit), every: .milliseconds(10), stopping: (SIGKILL, .seconds(1)),
             isWanted: { !context.cancellation.isCancelled })
         if let exit { return (exit, child.captured(.error) + "\n" + child.captured(.output)) }
         try context.cancellation.check("archiving")

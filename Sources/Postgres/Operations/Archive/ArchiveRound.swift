@@ -18,7 +18,7 @@ struct ArchiveRound {
         var memory = context.verified.archiveMemory(of: primary.subject)
         let own = try OwnWAL(primary: primary, context: context).survey(&memory, timeout: failingTime)
         var backlog = ArchiveBacklog(primary, own, siblings: plan.siblings, memory: memory, in: context)
-        try backlog.work(from: plan.from, until: Deadline.after(length))
+        try backlog.work(from: plan.from, until: .after(length))
         // Only now, because what is settled as missing must also be reported.
         context.verified.note(backlog.memory)
 

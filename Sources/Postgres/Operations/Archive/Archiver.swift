@@ -45,7 +45,7 @@ struct Archiver {
         let marks = ArchiveMarks(context.wal)
         let before = try failures()
         try marks.markReady(name)
-        let verdict = Result { try awaitVerdict(on: name, after: before, until: Deadline.after(limit)) }
+        let verdict = Result { try awaitVerdict(on: name, after: before, until: .after(limit)) }
         try marks.markDone(name)
         return try verdict.get()
     }

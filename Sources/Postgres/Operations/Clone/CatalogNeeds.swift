@@ -54,7 +54,7 @@ struct CatalogNeeds {
                    \(version)
             from pg_database d, to_jsonb(d) fields where datallowconn and datconnlimit <> -2 order by datname
             """
-        return try source.query(question, until: Deadline.after(.seconds(15))).cells.map { row in
+        return try source.query(question, until: .after(.seconds(15))).cells.map { row in
             Database(
                 name: row[0] ?? "", locales: [row[1], row[2]].compactMap { $0 }, icuLocale: row[3],
                 version: row[4])
@@ -67,7 +67,7 @@ struct CatalogNeeds {
             let here = try? Files.list(answer.prefix { !$0.isNewline } + "/extension")
         else { return [] }
         let question = "select name from pg_available_extensions() order by name"
-        let missing = try source.query(question, until: Deadline.after(.seconds(15))).firstColumn.filter {
+        let missing = try source.query(question, until: .after(.seconds(15))).firstColumn.filter {
             !here.contains($0 + ".control")
         }
         guard !missing.isEmpty else { return [] }

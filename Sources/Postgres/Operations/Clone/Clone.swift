@@ -148,7 +148,7 @@ struct Clone {
         // chmod follows the links among its arguments, as pg_wal may be one, and no others.
         let paths = data.map { "\(instance.unfinishedDirectory)/\($0)" } + spaces.map(\.staging)
         let (exit, _, error) = try ChildProcess.run(
-            "/bin/chmod", ["-R", "g+rX"] + paths, until: Deadline.after(.seconds(3600)))
+            "/bin/chmod", ["-R", "g+rX"] + paths, until: .after(.seconds(3600)))
         guard exit.isSuccess else {
             throw PostgresError.refused("giving the group access", "\(exit): \(error)")
         }
@@ -166,7 +166,7 @@ struct Clone {
             """
             select oid, pg_tablespace_location(oid) from pg_tablespace
             where pg_tablespace_location(oid) like '/%' order by oid
-            """, until: Deadline.after(.seconds(15)))
+            """, until: .after(.seconds(15)))
         return rows.cells.compactMap { row in
             guard let oid = row[0], let path = row[1] else { return nil }
             return Tablespace(oid: oid, path: path)
@@ -227,8 +227,8 @@ struct Clone {
     /// Checks the source's system identifier and version. The identifier is checked again in the backup,
     /// because another system's data must never replace ours.
     private func checkSource() throws {
-        let session = try plan.source.replicationSession(from: instance, until: Deadline.after(.seconds(15)))
-        let row = try session.command("IDENTIFY_SYSTEM", until: Deadline.after(.seconds(15))).first ?? []
+        let session = try plan.source.replicationSession(from: instance, until: .after(.seconds(15)))
+        let row = try session.command("IDENTIFY_SYSTEM", until: .after(.seconds(15))).first ?? []
         guard let text = row.first, let system = text.flatMap({ UInt64($0) }) else {
             throw PostgresError.refused(doing, "the source reports no system identifier")
         }

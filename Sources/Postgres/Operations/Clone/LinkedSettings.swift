@@ -46,7 +46,7 @@ struct LinkedSettings {
     /// The names of settings files in a directory of the source.
     static func names(in path: String, at source: Connection) throws -> [String] {
         let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
-        return try source.query(question, [path], until: Deadline.after(.seconds(15))).firstColumn
+        return try source.query(question, [path], until: .after(.seconds(15))).firstColumn
     }
 
     /// A file in the source's data directory; nil when there is none.
@@ -57,7 +57,7 @@ struct LinkedSettings {
                 else pg_read_binary_file($1, 0, \(SettingLine.mostBytes), true) end
             from pg_stat_file($1, true) where not isdir
             """
-        do { return try source.bytes(question, [path], until: Deadline.after(.seconds(15))) } catch {
+        do { return try source.bytes(question, [path], until: .after(.seconds(15))) } catch {
             // What the source's Postgres can't read it does not use.
             if error.state == nil { throw error }
             return nil

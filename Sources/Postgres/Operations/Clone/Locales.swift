@@ -50,6 +50,6 @@ enum Locales {
     ) -> (exit: ChildProcess.Exit, output: String, error: String)? {
         try? ChildProcess.run(
             program, arguments, environment: PostgresInstance.plainEnvironment.merging(variables) { $1 },
-            until: Deadline.after(.seconds(20)))
+            until: .after(.seconds(20)))
     }
 }

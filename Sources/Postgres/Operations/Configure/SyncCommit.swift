@@ -153,7 +153,7 @@ struct SyncCommit {
     /// Commits on `probe`. The session is of no more use if the commit does not return in time.
     private func comesBack(_ probe: Connection) throws -> Bool {
         do throws(PostgresError) {
-            _ = try probe.query(Self.emptyRecord, until: Deadline.after(Self.commitTimeout))
+            _ = try probe.query(Self.emptyRecord, until: .after(Self.commitTimeout))
             return true
         } catch {
             if error.kind == .timedOut { return false }

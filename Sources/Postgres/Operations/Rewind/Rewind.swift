@@ -100,7 +100,7 @@ struct Rewind {
                 """
                 select s.system_identifier, c.timeline_id, pg_is_in_recovery()
                 from pg_control_system() s, pg_control_checkpoint() c
-                """, until: Deadline.after(.seconds(15))
+                """, until: .after(.seconds(15))
             ).first ?? []
         guard row.count == 3, row[0] == String(plan.systemIdentifier), row[2] == "f" else {
             throw PostgresError.refused(doing, "the source is not the primary of this cluster")
@@ -117,7 +117,7 @@ struct Rewind {
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
     private func checkSourceFiles(_ session: Connection) throws {
         let question = SourceFiles.openingAll(major: session.version.major)
-        do { _ = try session.query(question, until: Deadline.after(.seconds(60))) } catch {
+        do { _ = try session.query(question, until: .after(.seconds(60))) } catch {
             throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")
         }
     }

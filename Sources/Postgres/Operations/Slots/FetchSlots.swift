@@ -16,8 +16,7 @@ struct FetchSlots {
     func run(in context: OperationContext) throws {
         let files = SlotFiles(instance: context.instance)
         try files.discardFetched()
-        let session = try plan.source.session(
-            from: context.instance, until: Deadline.after(Self.sourceTimeout))
+        let session = try plan.source.session(from: context.instance, until: .after(Self.sourceTimeout))
         let present = try files.present().map(\.name)
         var intake = try SlotLoading(context: context).intake(beside: present.count)
         var reasons: [String] = []
@@ -66,7 +65,7 @@ struct FetchSlots {
     private func file(_ path: String, _ session: Connection, limit: Int) throws -> [UInt8]? {
         let bytes = try session.bytes(
             "select pg_read_binary_file($1, 0, $2, true)", [path, String(limit)],
-            until: Deadline.after(Self.sourceTimeout))
+            until: .after(Self.sourceTimeout))
         guard let bytes else { return nil }
         guard bytes.count < limit else { throw PostgresError.refused("reading \(path)", "it is too long") }
         return bytes

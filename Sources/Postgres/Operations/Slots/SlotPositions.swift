@@ -34,16 +34,16 @@ struct SlotPositions {
         guard try SlotFiles(instance: instance).present().contains(where: \.isLogical) else {
             return SlotReport(era: "stopped")
         }
-        let session = try instance.openSession(until: Deadline.after(Self.stopTimeout))
+        let session = try instance.openSession(until: .after(Self.stopTimeout))
         let report = try SlotInventory(context: context).primarySlots(
-            session, until: Deadline.after(Self.stopTimeout))
+            session, until: .after(Self.stopTimeout))
         guard !session.version.has(.slotPositionsSavedAtShutdown) else { return report }
         // A consumer confirms more while Postgres stops. These versions save that only when it passes a
         // record of running transactions, so one must follow the last commit.
         do throws(PostgresError) {
             let active = "select 1 from pg_replication_slots where slot_type = 'logical' and active limit 1"
-            if try session.query(active, until: Deadline.after(Self.stopTimeout)).value != nil {
-                try session.checkpoint(until: Deadline.after(Self.stopTimeout))
+            if try session.query(active, until: .after(Self.stopTimeout)).value != nil {
+                try session.checkpoint(until: .after(Self.stopTimeout))
             }
         } catch {
             Log.warning("consumers of logical slots may get their last rows again", [("error", "\(error)")])

@@ -111,7 +111,7 @@ final class SourcePortWatch: Sendable {
         var cascaded: Int32?
         while let plan = nextPlan() {
             do {
-                let session = try local ?? instance.openSession(until: Deadline.after(Self.answerTimeout))
+                let session = try local ?? instance.openSession(until: .after(Self.answerTimeout))
                 local = session
                 if let upstream = takeDueLogin(of: plan) {
                     _ = try watch(upstream, plan, session)
@@ -133,7 +133,7 @@ final class SourcePortWatch: Sendable {
 
     private func findStream(from hosts: [Upstream], _ local: Connection) throws -> Stream? {
         let question = "select pid, sender_host, sender_port from pg_stat_wal_receiver"
-        guard let row = try local.query(question, until: Deadline.after(Self.answerTimeout)).first,
+        guard let row = try local.query(question, until: .after(Self.answerTimeout)).first,
             let upstream = hosts.first(where: { $0.address == row[1] && String($0.port) == row[2] }),
             let pid = row[0].flatMap({ Int32($0) }), let entry = ProcessTable.entry(pid)
         else { return nil }
@@ -145,7 +145,7 @@ final class SourcePortWatch: Sendable {
     /// - Returns: whether the host was a primary of this cluster's system.
     private func watch(_ upstream: Upstream, _ plan: SourceSurvey, _ local: Connection) throws -> Bool {
         guard let (address, receiver) = try logIn(at: upstream, plan, local) else { return false }
-        while isUnbroken, receiver?.waitUntilGone(until: Deadline.after(Self.interval * 5)) == false {
+        while isUnbroken, receiver?.waitUntilGone(until: .after(Self.interval * 5)) == false {
             noteKnown()
         }
         var wasDown = false
@@ -187,7 +187,7 @@ final class SourcePortWatch: Sendable {
         while isUnbroken {
             let isOver = end.isPast
             let stream = isOver ? try findStream(from: [upstream], local) : nil
-            if session.wait(for: Int16(POLLIN), until: Deadline.after(Self.interval)) { break }
+            if session.wait(for: Int16(POLLIN), until: .after(Self.interval)) { break }
             noteKnown()
             if let stream { return (address, stream.receiver) }
             if isOver { lapse("this leader did not stream from its primary") }

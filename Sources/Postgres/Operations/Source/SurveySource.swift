@@ -45,7 +45,7 @@ struct SurveySource {
         do throws(PostgresError) {
             try makeSlot(upstream.slot, session)
             if let local, let own = local.position, local.gate == .open, !local.hasBacklog {
-                try session.tryStreaming(from: own, until: Deadline.after(.milliseconds(500)))
+                try session.tryStreaming(from: own, until: .after(.milliseconds(500)))
             }
         } catch { view.failure = "\(error)" }
         return view
@@ -189,7 +189,7 @@ struct SurveySource {
         confstr(Int32(_CS_GNU_LIBC_VERSION), &buffer, buffer.count)
         let name = String(decoding: buffer.prefix { $0 != 0 }.map(UInt8.init), as: UTF8.self)
         let ours = name.trimmingPrefix("glibc ")
-        let rows = try session.query(question, until: Deadline.after(timeout)).cells
+        let rows = try session.query(question, until: .after(timeout)).cells
         guard let other = rows.first(where: { $0[1].map { $0 != ours } == true }) else { return nil }
         return
             "its database \(other[0] ?? "") sorts text by the C library \(other[1] ?? ""), and this machine "

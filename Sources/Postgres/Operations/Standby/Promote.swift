@@ -23,7 +23,7 @@ struct Promote {
         {
             return try promoteUnseen(doing, in: context)
         }
-        let session = try context.statusQuery.connected(until: Deadline.after(.seconds(5)))
+        let session = try context.statusQuery.connected(until: .after(.seconds(5)))
         if report.state == .primary, report.position?.timeline == plan.timeline {
             return try promoted(session, in: context)
         }
@@ -35,7 +35,7 @@ struct Promote {
         try RunningStandby(context: context).endClientSessions(session)
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
         try ClosedStandby(instance: context.instance).forget()
-        _ = try session.query("select pg_promote(false)", until: Deadline.after(.seconds(5)))
+        _ = try session.query("select pg_promote(false)", until: .after(.seconds(5)))
         try awaitPromotion(session, from: end.lsn, doing, in: context)
         return try promoted(session, in: context)
     }
@@ -64,7 +64,7 @@ struct Promote {
             }
             Deadline.pause(.milliseconds(20))
         }
-        let session = try context.statusQuery.connected(until: Deadline.after(.seconds(5)))
+        let session = try context.statusQuery.connected(until: .after(.seconds(5)))
         return try promoted(session, in: context)
     }
 
@@ -72,7 +72,7 @@ struct Promote {
     /// set after the promotion.
     private func checkPlaceholder(_ session: Connection, _ doing: String) throws {
         let syncStandbys = try session.query(
-            "select current_setting('synchronous_standby_names')", until: Deadline.after(.seconds(5))
+            "select current_setting('synchronous_standby_names')", until: .after(.seconds(5))
         ).value
         guard syncStandbys == ManagedSettings.placeholderSyncStandbys else {
             throw PostgresError.refused(
@@ -114,7 +114,7 @@ struct Promote {
     {
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
         let name = try session.query(
-            "select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8)", until: Deadline.after(.seconds(5))
+            "select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8)", until: .after(.seconds(5))
         ).value
         guard let timeline = name.flatMap({ Timeline($0, radix: 16) }) else {
             throw PostgresError.refused("promoting", "the new timeline can't be read")

@@ -30,7 +30,7 @@ struct RunningStandby {
     /// Ends all client sessions when one of them holds replay up.
     func clearReplay(_ report: PostgresReport?, _ nextSweep: inout Instant) throws {
         guard report?.isReplayHeldUp == true, nextSweep.isPast else { return }
-        try endClientSessions(try context.statusQuery.connected(until: Deadline.after(Self.settleTimeout)))
+        try endClientSessions(try context.statusQuery.connected(until: .after(Self.settleTimeout)))
         nextSweep = Deadline.after(Self.sessionTimeout)
     }
 
@@ -41,6 +41,6 @@ struct RunningStandby {
             select pg_terminate_backend(pid) from pg_stat_activity
             where backend_type = 'client backend' and pid <> pg_backend_pid()
                 and not (application_name = $1 and usename = current_user)
-            """, [PostgresInstance.applicationName], until: Deadline.after(.seconds(5)))
+            """, [PostgresInstance.applicationName], until: .after(.seconds(5)))
     }
 }

@@ -16,7 +16,7 @@ struct Drain {
     func drain(within limit: Duration) {
         let end = Deadline.after(limit)
         // The sessions that no proxy keeps get the last of the time, whatever the others do.
-        context.sessionMover?.hold(until: Deadline.after(limit - min(limit / 5, Self.quickTime)))
+        context.sessionMover?.hold(until: .after(limit - min(limit / 5, Self.quickTime)))
         defer { context.sessionMover?.seal() }
         let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let graceEnd = Deadline.after(context.instance.hasPooler ? limit / 5 : .zero)

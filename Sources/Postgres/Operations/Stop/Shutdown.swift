@@ -21,7 +21,7 @@ struct Shutdown {
             let begun = BootClock.now()
             _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: milliseconds))
             var stragglers = Stragglers(instance: context.instance, postmaster: pid, dispensable: dispensable)
-            try awaitEnd(hurrying: &stragglers, until: Deadline.after(bound + Self.killTimeout))
+            try awaitEnd(hurrying: &stragglers, until: .after(bound + Self.killTimeout))
             if begun.elapsed >= bound, !stragglers.left.isEmpty {
                 let names = stragglers.left.joined(separator: ", ")
                 context.note(
@@ -73,7 +73,7 @@ struct Shutdown {
                 nextLook = Deadline.after(Stragglers.interval)
             }
             // Once the postmaster has ended, the guard only has to collect its children.
-            if postmaster?.waitUntilGone(until: Deadline.after(Stragglers.glance / 4)) != false {
+            if postmaster?.waitUntilGone(until: .after(Stragglers.glance / 4)) != false {
                 Deadline.pause(.milliseconds(2))
             }
         }

@@ -7,7 +7,7 @@ extension PostgresInstance {
     /// for the disk and must not run on the control thread.
     public func fileFindings(within budget: Duration) -> [Finding] {
         guard Files.exists(data("global/pg_control")), !Files.exists(tornMarker) else { return [] }
-        let inspection = FileInspection(instance: self, deadline: Deadline.after(budget))
+        let inspection = FileInspection(instance: self, deadline: .after(budget))
         do {
             let found = inspection.paths + (try inspection.backupObstacles() + inspection.rewindObstacles())
             var seen: Set<Finding> = []

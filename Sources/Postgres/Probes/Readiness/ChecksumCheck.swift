@@ -26,8 +26,7 @@ struct ChecksumCheck {
         }
         guard let layout else { return }
         do {
-            try search.advance(
-                under: postmaster, layout, checksClone: checksClone, until: Deadline.after(Self.slice))
+            try search.advance(under: postmaster, layout, checksClone: checksClone, until: .after(Self.slice))
         } catch { warning.log("the search for damaged pages fails", [("error", "\(error)")]) }
     }
 

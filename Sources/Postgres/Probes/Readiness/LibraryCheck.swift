@@ -31,8 +31,7 @@ struct LibraryCheck {
         _ server: ServerFacts, _ session: Connection, on member: MemberID, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) throws(PostgresError) {
-        let databases = try instance.databases(session, until: Deadline.after(ReadinessProbe.timeout)).map(
-            \.name)
+        let databases = try instance.databases(session, until: .after(ReadinessProbe.timeout)).map(\.name)
         var faults = try preloadFaults(server, session, at: instance)
         if let error = try Self.firstError(of: ["$libdir/plpgsql", "libpqwalreceiver"], session) {
             faults.append(
@@ -98,7 +97,7 @@ struct LibraryCheck {
         var parameters = instance.clientParameters
         parameters["options"] = "-c lc_messages=C"
         do throws(PostgresError) {
-            _ = try instance.openSession(with: parameters, until: Deadline.after(ReadinessProbe.timeout))
+            _ = try instance.openSession(with: parameters, until: .after(ReadinessProbe.timeout))
             return false
         } catch { return isLoadFailure(error) }
     }

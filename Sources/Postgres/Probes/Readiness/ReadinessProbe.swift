@@ -148,7 +148,7 @@ public final class ReadinessProbe: Sendable {
         var (server, opened): (ServerFacts?, Connection?)
         do throws(PostgresError) {
             let session = try instance.openSession(
-                with: instance.quietParameters, until: Deadline.after(Self.timeout))
+                with: instance.quietParameters, until: .after(Self.timeout))
             let facts = try ServerFacts(session)
             (server, opened) = (facts, session)
             memory.clients.run(plan, facts, at: instance, &report)

@@ -39,11 +39,11 @@ struct ServerFacts {
 
     init(_ session: Connection) throws(PostgresError) {
         func settings(_ question: String) throws(PostgresError) -> [Setting] {
-            try session.query(question, until: Deadline.after(ReadinessProbe.timeout)).cells.map {
+            try session.query(question, until: .after(ReadinessProbe.timeout)).cells.map {
                 Setting(name: $0[0] ?? "", value: $0[1] ?? "", origin: $0[2] ?? "", isGeneral: $0[3] == "t")
             }
         }
-        let row = try session.query(Self.general, until: Deadline.after(ReadinessProbe.timeout)).first
+        let row = try session.query(Self.general, until: .after(ReadinessProbe.timeout)).first
         (version, hasTLS) = (row?[0] ?? "", row?[1] == "on")
         libraryDirectories = (row?[2] ?? "").split(separator: ":").map(String.init)
         (inFiles, stored) = (try settings(Self.files), try settings(Self.catalog))
