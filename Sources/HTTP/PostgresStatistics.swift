@@ -1,4 +1,3 @@
-internal import Consensus
 public import Platform
 public import Supervision
 

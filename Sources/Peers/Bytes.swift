@@ -1,5 +1,5 @@
 import COpenSSL
-import Platform
+internal import Platform
 
 /// What is done with bytes on their way to and from OpenSSL.
 extension [UInt8] {

@@ -1,4 +1,3 @@
-import Consensus
 import Platform
 
 /// A host name each of whose addresses is a peer.

@@ -1,4 +1,3 @@
-import Consensus
 import Glibc
 import Platform
 

@@ -1,4 +1,3 @@
-import Consensus
 import Control
 import FoundationEssentials
 import Platform

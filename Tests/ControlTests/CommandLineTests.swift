@@ -23,7 +23,7 @@ struct ArgumentParserTests {
                 continue
             }
             #expect(invocation.entry.name == "failover")
-            #expect(invocation.arguments == ["to": "pg2", "json": "true"])
+            #expect(invocation.arguments == [.to: "pg2", .json: "true"])
             #expect(invocation.config == "/x")
             #expect(invocation.wantsJSON)
         }
@@ -32,7 +32,7 @@ struct ArgumentParserTests {
 
     @Test func aCommandMayTakeAWord() throws {
         #expect(
-            try run("member", "remove", "pg2", "--no-wait").arguments == ["node": "pg2", "no-wait": "true"])
+            try run("member", "remove", "pg2", "--no-wait").arguments == [.node: "pg2", .noWait: "true"])
         #expect(try run("member", "--json", "remove", "--", "--odd").arguments[.node] == "--odd")
     }
 

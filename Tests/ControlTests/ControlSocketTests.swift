@@ -219,7 +219,7 @@ private final class IDBox: Sendable {
 /// A control server on a loop of its own. `@unchecked Sendable`: `server` is touched on the loop only.
 final class TestAgent: ControlServerDelegate, @unchecked Sendable {
     typealias Answer =
-        @Sendable (ControlServer, ControlRequestID, CommandEntry, [String: String], ControlCredentials) ->
+        @Sendable (ControlServer, ControlRequestID, CommandEntry, Arguments, ControlCredentials) ->
         Void
 
     let path: String
@@ -273,7 +273,7 @@ final class TestAgent: ControlServerDelegate, @unchecked Sendable {
     }
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: [String: String],
+        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments,
         by credentials: ControlCredentials
     ) {
         if let server { answer(server, id, entry, arguments, credentials) }

@@ -114,7 +114,7 @@ import Testing
 
     @Test func ourOwnWordsKeepTheirMeaning() throws {
         #expect(try settled("failover --to pg2 --force").has(.force))
-        #expect(try settled("restart pg2", cluster: "pg2")["node"] == "pg2")
+        #expect(try settled("restart pg2", cluster: "pg2")[.node] == "pg2")
         #expect(try parsed("failover --candidate pg2 --force").assumptions.notes.count == 1)
     }
 

@@ -7,15 +7,15 @@ import Testing
 
 @Suite struct SettingsHandlerTests {
     @Test func whatNobodyTriedIsNotSetAndMayBeTakenBack() throws {
-        let change = try SettingsChange(["settings": "wrok_mem=8MB"])
+        let change = try SettingsChange([.settings: "wrok_mem=8MB"])
         #expect(SettingsHandler.refusal(to: change, [], given: [])?.verdict == .tryAgain)
-        let reset = try SettingsChange(["keys": "work_mem"])
+        let reset = try SettingsChange([.keys: "work_mem"])
         #expect(SettingsHandler.refusal(to: reset, [], given: []) == nil)
     }
 
     @Test func aCommitLevelThatWouldBeOverruledIsRefused() throws {
         func refusal(_ words: String, _ mode: Durability.Mode) throws -> String? {
-            SettingsHandler.overruling(of: try SettingsChange(["settings": words]), in: mode)
+            SettingsHandler.overruling(of: try SettingsChange([.settings: words]), in: mode)
         }
         #expect(try refusal("synchronous_commit=off", .quorum)?.contains("synchronous_mode = quorum") == true)
         #expect(try refusal("Synchronous_Commit=LOCAL", .quorumStrict) != nil)
@@ -28,7 +28,7 @@ import Testing
     @Test func aCommitLevelThatWillBeOverruledIsWarnedOf() throws {
         func warns(_ words: String, _ mode: Durability.Mode, _ shared: [PostgresSetting] = []) throws -> Bool
         {
-            let change = try SettingsChange(["settings": words])
+            let change = try SettingsChange([.settings: words])
             return SettingsHandler.commitWarning(of: change, in: mode, shared: shared) != nil
         }
         let weak = [PostgresSetting("synchronous_commit", "off")]

@@ -70,7 +70,8 @@ private func readDocument(_ bytes: [UInt8]) {
         _ = node.explanation(at: now)
         let report = HTTPReport(status: node.status(at: now))
         for path in ["/status", "/metrics", "/ui", "/replica", "/cluster"] {
-            _ = Endpoints.find(path)?.answer(report, HTTPRequest(path: path, arguments: [], now: 1))
+            _ = Endpoints.find(path)?.answer(
+                report, HTTPRequest(path: path, arguments: [], now: Instant(nanoseconds: 1)))
         }
     }
 }

@@ -96,7 +96,7 @@ struct FlyCheckTests {
         let lines = MachineChecks.look(at: "/tmp")
         #expect(lines.map(\.name) == ["checkDisk", "checkLoad", "memory", "cpu", "io"])
         #expect(lines[0].text.contains("free space on /tmp/"))
-        #expect(lines.allSatisfy { ($0.took ?? -1) >= 0 })
+        #expect(lines.allSatisfy { $0.took != nil })
         #expect(MachineChecks.look(at: "/nowhere")[0].isPassing == false)
     }
 

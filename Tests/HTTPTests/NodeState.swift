@@ -87,9 +87,12 @@ extension HTTPReport {
         report.checks.role = role
         report.checks.sample = CheckSample(
             takenAt: now,
-            machine: [CheckLine("checkLoad", "load averages: 0.00 0.00 0.00", took: 350_760)],
-            postgres: [CheckLine("connections", "9 used, 3 reserved, 300 max", took: 3_700_000)],
-            capacity: CheckLine("disk-capacity", "12.3% - this check fails at 90.0%", took: 48_940))
+            machine: [CheckLine("checkLoad", "load averages: 0.00 0.00 0.00", took: .nanoseconds(350_760))],
+            postgres: [
+                CheckLine("connections", "9 used, 3 reserved, 300 max", took: .nanoseconds(3_700_000))
+            ],
+            capacity: CheckLine(
+                "disk-capacity", "12.3% - this check fails at 90.0%", took: .nanoseconds(48_940)))
         switch role {
         case .primary:
             report.writableUntil = soon

@@ -31,7 +31,7 @@ struct PageTests {
         #expect(try Self.page(report).contains("data-left=\"3.2\""))
         report = .healthy(.primary)
         report.status.leaseLeftMilliseconds = 3200
-        report.leaseUntil = .min
+        report.leaseUntil = .distantPast
         #expect(try !Self.page(report).contains("id=\"lease\""))
     }
 
@@ -146,7 +146,8 @@ struct PageTests {
         }
         for path in ["/ui/style.css", "/ui/script.js"] {
             let body =
-                Endpoints.find(path)?.answer(.healthy(.primary), HTTPRequest(path: path, now: 0)).body ?? []
+                Endpoints.find(path)?.answer(.healthy(.primary), HTTPRequest(path: path, now: .zero)).body
+                ?? []
             let text = String(decoding: body, as: UTF8.self)
             #expect(text.count > 1000)
             #expect(!text.replacing("http://www.w3.org/2000/svg", with: "").contains("://"), "\(path)")

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct PatroniHabitTests {
     private func body(_ path: String, of report: HTTPReport) throws -> String {
-        let answer = try #require(Endpoints.find(path)).answer(report, HTTPRequest(path: path, now: 0))
+        let answer = try #require(Endpoints.find(path)).answer(report, HTTPRequest(path: path, now: .zero))
         return String(decoding: answer.body, as: UTF8.self)
     }
 

@@ -289,8 +289,8 @@ import Testing
         for second in 1..<60 {
             #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero + .seconds(second)) == nil)
         }
-        #expect(log.admits(.noSecret, from: "10.0.0.1", at: 1) == 59)
-        #expect(log.admits(.otherSecret, from: "10.0.0.2", at: 1) == 0)
+        #expect(log.admits(.noSecret, from: "10.0.0.1", at: Instant(nanoseconds: 1)) == 59)
+        #expect(log.admits(.otherSecret, from: "10.0.0.2", at: Instant(nanoseconds: 1)) == 0)
         #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero + .seconds(60)) == 0)
         let crowd = (0..<1000).count {
             log.admits(.otherSecret, from: "host \($0)", at: .zero + .seconds(200)) != nil

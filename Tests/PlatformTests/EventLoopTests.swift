@@ -25,7 +25,7 @@ struct EventLoopTests {
 
     @Test func aTimerInThePastFiresAtOnce() throws {
         let loop = try EventLoop()
-        loop.at(-5) { loop.stop() }
+        loop.at(Instant(nanoseconds: -5)) { loop.stop() }
         loop.run()
     }
 
@@ -33,11 +33,11 @@ struct EventLoopTests {
         let loop = try EventLoop()
         let notes = Notes()
         let second = Mutex<TimerID?>(nil)
-        loop.at(1) {
+        loop.at(Instant(nanoseconds: 1)) {
             notes.lines.append("first")
             if let timer = second.withLock({ $0 }) { loop.cancel(timer) }
         }
-        let timer = loop.at(2) { notes.lines.append("second") }
+        let timer = loop.at(Instant(nanoseconds: 2)) { notes.lines.append("second") }
         second.withLock { $0 = timer }
         loop.at(inSeconds(0.01)) { loop.stop() }
         loop.run()
@@ -46,7 +46,7 @@ struct EventLoopTests {
 
     @Test func aTimerThatSetsItselfAgainInThePastDoesNotStarvePostedWork() throws {
         let loop = try EventLoop()
-        func again() { loop.at(1) { again() } }
+        func again() { loop.at(Instant(nanoseconds: 1)) { again() } }
         again()
         try Thread.start(name: "poster") { loop.post { loop.stop() } }.join()
         loop.run()
@@ -64,7 +64,7 @@ struct EventLoopTests {
                 })
         }
         for (number, timer) in timers.enumerated() where number % 100 != 0 { loop.cancel(timer) }
-        loop.at(2001) { loop.stop() }
+        loop.at(Instant(nanoseconds: 2001)) { loop.stop() }
         loop.run()
         let wanted = stride(from: 0, to: 2000, by: 100).sorted { ($0 * 7919) % 2000 < ($1 * 7919) % 2000 }
         #expect(notes.lines == wanted.map(String.init))

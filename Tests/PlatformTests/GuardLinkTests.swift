@@ -28,7 +28,7 @@ private final class Transcript {
     }
 
     private func send(_ request: GuardRequest, over link: GuardLink, seconds: Double = 20) {
-        link.send(request, timeout: Duration(seconds * 1e9)) { [transcript] result in
+        link.send(request, timeout: .seconds(seconds)) { [transcript] result in
             switch result {
             case .success(.done(let state)): transcript.lines.append("done \(state.mode)")
             case .success(.pending): transcript.lines.append("pending")
@@ -89,7 +89,7 @@ private final class Transcript {
         let other = try GuardSession(
             socketPath: node.program.socketPath, session: nil,
             timeout: .seconds(60))
-        link.send(.hello(session: 5), timeout: 0) { [loop] _ in loop.stop() }
+        link.send(.hello(session: 5), timeout: .zero) { [loop] _ in loop.stop() }
         // The guard serves all in each of its rounds: after two it has answered the link.
         for _ in 0..<2 { _ = try other.request(.state, timeout: .seconds(60)) }
         runLoop()

@@ -70,7 +70,9 @@ import Testing
         #expect(found.deadline == deadline)
         #expect(found.epoch != nil && found.postmaster != nil && found.deadline > BootClock.now())
         #expect(ProcessTable.entry(try #require(found.postmaster))?.startTime == found.startTime)
-        #expect(try second.expectDone(.renew(epoch: 1, deadline: deadline + 5)).deadline == deadline + 5)
+        #expect(
+            try second.expectDone(.renew(epoch: 1, deadline: deadline + .nanoseconds(5))).deadline == deadline
+                + .nanoseconds(5))
         #expect(try node.query("SELECT 1") == "1")
     }
 
@@ -103,12 +105,12 @@ import Testing
         let client = try node.client()
         let (past, near, far) = (BootClock.now(), inSeconds(100), inSeconds(200))
         let table: [(GuardRequest, reason: String?, epoch: UInt64?, deadline: Deadline)] = [
-            (.renew(epoch: 1, deadline: far), "unarmed", nil, 0),
-            (.disarm(epoch: 1), "stale", nil, 0),
-            (.arm(epoch: 0, deadline: far), "epoch", nil, 0),
-            (.arm(epoch: 5, deadline: 0), "forever", nil, 0),
-            (.arm(epoch: 5, deadline: past), "late", nil, 0),
-            (.arm(epoch: 5, deadline: near), nil, 5, near),
+            (.renew(epoch: 1, deadline: far), "unarmed", nil, .zero),
+            (.disarm(epoch: 1), "stale", nil, .zero),
+            (.arm(epoch: 0, deadline: far), "epoch", nil, .zero),
+            (.arm(epoch: 5, deadline: .zero), "forever", nil, .zero),
+            (.arm(epoch: 5, deadline: past), "late", nil, .zero),
+            (.arm(epoch: 5, deadline: near), nil, Instant(nanoseconds: 5), near),
             (.arm(epoch: 4, deadline: far), "stale", 5, near),
             (.renew(epoch: 4, deadline: far), "stale", 5, near),
             (.renew(epoch: 6, deadline: far), "stale", 5, near),
@@ -117,15 +119,15 @@ import Testing
             (.arm(epoch: 5, deadline: near), nil, 5, far),
             (.arm(epoch: 7, deadline: near), nil, 7, near),
             (.disarm(epoch: 5), "stale", 7, near),
-            (.disarm(epoch: 7), nil, nil, 0),
-            (.disarm(epoch: 7), nil, nil, 0),
-            (.arm(epoch: 7, deadline: far), "over", nil, 0),
-            (.arm(epoch: 6, deadline: far), "over", nil, 0),
-            (.renew(epoch: 7, deadline: far), "unarmed", nil, 0),
-            (.arm(epoch: 8, deadline: far), nil, 8, far),
-            (.kill, nil, nil, 0),
-            (.arm(epoch: 8, deadline: far), "over", nil, 0),
-            (.arm(epoch: 9, deadline: far), nil, 9, far),
+            (.disarm(epoch: 7), nil, nil, .zero),
+            (.disarm(epoch: 7), nil, nil, .zero),
+            (.arm(epoch: 7, deadline: far), "over", nil, .zero),
+            (.arm(epoch: 6, deadline: far), "over", nil, .zero),
+            (.renew(epoch: 7, deadline: far), "unarmed", nil, .zero),
+            (.arm(epoch: 8, deadline: far), nil, Instant(nanoseconds: 8), far),
+            (.kill, nil, nil, .zero),
+            (.arm(epoch: 8, deadline: far), "over", nil, .zero),
+            (.arm(epoch: 9, deadline: far), nil, Instant(nanoseconds: 9), far),
         ]
         for row in table {
             if let reason = row.reason {

@@ -55,7 +55,7 @@ final class GuardedPostgres {
 
     func client(session: Int64? = 1) throws -> GuardSession {
         try GuardSession(
-            socketPath: program.socketPath, session: session, timeout: 20 * Self.seconds)
+            socketPath: program.socketPath, session: session, timeout: .seconds(20))
     }
 
     /// A process that is ended while it creates a segment in /dev/shm leaves one that no list names.

@@ -134,11 +134,11 @@ struct CancelTests {
 
     @Test func aWordIsBelievedAgainWhenNoCancelCanBeFeltAnyMore() {
         var cancelHold = CancelHold(epoch: 1, underWay: 1)
-        cancelHold.readAt = 100
+        cancelHold.readAt = Instant(nanoseconds: 100)
         #expect(!cancelHold.isOver)
-        (cancelHold.underWay, cancelHold.believedFrom) = (0, 200)
+        (cancelHold.underWay, cancelHold.believedFrom) = (0, Instant(nanoseconds: 200))
         #expect(!cancelHold.isOver)
-        cancelHold.readAt = 201
+        cancelHold.readAt = Instant(nanoseconds: 201)
         #expect(cancelHold.isOver)
         cancelHold.underWay = 1
         #expect(!cancelHold.isOver)

@@ -89,10 +89,12 @@ struct StartupPacketTests {
 }
 
 struct OrderTests {
-    private func route(_ epoch: UInt64, port: UInt16 = 5433, until: Deadline = 100) throws -> ProxyDirective {
+    private func route(_ epoch: UInt64, port: UInt16 = 5433, until: Deadline = Instant(nanoseconds: 100))
+        throws -> ProxyDirective
+    {
         let address = try #require(SocketAddress(host: "10.0.0.1", port: port))
         let target = ProxyTarget(epoch: epoch, address: address)
-        return .route(ProxyRoute(target: target, validUntil: until, cutAfter: 50))
+        return .route(ProxyRoute(target: target, validUntil: until, cutAfter: .nanoseconds(50)))
     }
 
     @Test(arguments: [(Int64(1), Int32(15)), (5, 15), (20, 60), (9999, 180)])
@@ -144,9 +146,9 @@ struct OrderTests {
     }
 
     @Test func newSessionsGoOnlyWhereTheWordIsFresh() throws {
-        let directive = try route(7, until: 100)
-        #expect(directive.target(forNewSessionsAt: 99) == directive.target)
-        #expect(directive.target(forNewSessionsAt: 100) == nil)
+        let directive = try route(7, until: Instant(nanoseconds: 100))
+        #expect(directive.target(forNewSessionsAt: Instant(nanoseconds: 99)) == directive.target)
+        #expect(directive.target(forNewSessionsAt: Instant(nanoseconds: 100)) == nil)
     }
 
     @Test func messagesSurviveTheWire() throws {
@@ -163,7 +165,7 @@ struct OrderTests {
         state.holdReason = "a=b c"
         let address = try #require(SocketAddress(host: "fdaa::3", port: 5433))
         let target = ProxyTarget(epoch: .max, address: address)
-        let route = ProxyRoute(target: target, validUntil: .max, cutAfter: 0)
+        let route = ProxyRoute(target: target, validUntil: .never, cutAfter: .zero)
         var full = route
         (full.clusterID, full.replicationRole) = ("main-1", "the copies = x")
         full.others = [address, try #require(SocketAddress(host: "10.0.0.3", port: 5433))]

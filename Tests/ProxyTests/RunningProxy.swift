@@ -128,7 +128,7 @@ final class RunningProxy {
     ) throws {
         let target = ProxyTarget(epoch: epoch, address: address)
         let until = Deadline.after(.seconds(forSeconds))
-        var route = ProxyRoute(target: target, validUntil: until, cutAfter: Duration(cutAfter * 1e9))
+        var route = ProxyRoute(target: target, validUntil: until, cutAfter: .seconds(cutAfter))
         route.peerProxies = peers
         try directive(Message.directive(.route(route)).text)
     }

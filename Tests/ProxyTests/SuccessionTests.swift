@@ -119,7 +119,7 @@ struct SuccessionTests {
 
     @Test func whatIsLeftIsReadAsItWasWritten() throws {
         var record = SessionRecord(client: 5)
-        (record.received, record.holdUntil) = ([0, 255, 16], 77)
+        (record.received, record.holdUntil) = ([0, 255, 16], Instant(nanoseconds: 77))
         let target = ProxyTarget(epoch: 3, address: try #require(SocketAddress(host: "fdaa::3", port: 5433)))
         var pipe = Pipe(isBetweenCommands: true)
         (pipe.pending, pipe.isEnding) = ([9, 10], true)
@@ -127,11 +127,11 @@ struct SuccessionTests {
         (other.peer, other.arrival) = (target.address, Arrival(node: "pg1", epoch: 3))
         other.server = .init(
             fd: 7, target: target, serverAddress: target.address, toServer: pipe,
-            cancelHold: CancelHold(epoch: 3, underWay: 1, believedFrom: 88))
+            cancelHold: CancelHold(epoch: 3, underWay: 1, believedFrom: Instant(nanoseconds: 88)))
         var upgradeState = UpgradeState()
         (upgradeState.lock, upgradeState.control.listener, upgradeState.control.agent) = (3, 4, 8)
         _ = upgradeState.control.book.welcome(session: 2, cluster: "main")
-        var route = ProxyRoute(target: target, validUntil: 9, cutAfter: 1)
+        var route = ProxyRoute(target: target, validUntil: Instant(nanoseconds: 9), cutAfter: .nanoseconds(1))
         route.clusterID = "main-1"
         _ = upgradeState.control.book.take(.route(route))
         _ = upgradeState.control.book.take(.hold(reason: "an election"))

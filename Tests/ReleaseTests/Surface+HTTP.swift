@@ -33,7 +33,8 @@ extension Surface {
         ]
         func outcome(_ path: String, _ query: [String]) -> String? {
             let pairs = query.map { $0.split(separator: "=") }.filter { $0.count == 2 }
-            let request = HTTPRequest(path: path, arguments: pairs.map { ("\($0[0])", "\($0[1])") }, now: 0)
+            let request = HTTPRequest(
+                path: path, arguments: pairs.map { ("\($0[0])", "\($0[1])") }, now: .zero)
             return Endpoints.find(path).map { endpoint in
                 guard let question = endpoint.question else {
                     return "\(endpoint.answer(standby, request).status)"
@@ -49,7 +50,7 @@ extension Surface {
     static func routeAnswers() throws -> [String] {
         try [report(.primary), report(.replica)].flatMap { report in
             try Endpoints.all.flatMap { endpoint -> [String] in
-                let answer = endpoint.answer(report, HTTPRequest(path: endpoint.paths[0], now: 0))
+                let answer = endpoint.answer(report, HTTPRequest(path: endpoint.paths[0], now: .zero))
                 guard answer.type == "application/json" else { return [] }
                 let tree = try JSONTree(answer.body)
                 return endpoint.paths.flatMap { keys(of: tree, in: "GET \($0)") }
@@ -68,7 +69,7 @@ extension Surface {
         (status.members[0].version, status.members[0].tags) = ("15.18", ["zone=a"])
         if role == .replica { status.primary = nil }
         var report = HTTPReport(status: status)
-        (report.role, report.state, report.validUntil) = (role, .started, .max)
+        (report.role, report.state, report.validUntil) = (role, .started, .never)
         (report.replicationState, report.lagBytes, report.receivedLagBytes) = ("streaming", 1000, 0)
         (report.copy, report.tags, report.reason) = (.required, ["zone=a"], "a reason")
         let explanation = try filled(Explanation.self)
@@ -83,9 +84,9 @@ extension Surface {
             [["9", "3", "100"]], [["2026-01-01 00:00:00+00", "1\t0/5000148\tno recovery target specified"]],
             [["repluser", "pg2", "10.0.0.2", "streaming", "quorum", "1"]],
         ]
-        let answers = (rows + PostgresView.all.map { _ in [] }).map { (rows: $0, took: Duration(0)) }
+        let answers = (rows + PostgresView.all.map { _ in [] }).map { (rows: $0, took: Duration.zero) }
         report.statistics = try #require(
-            PostgresStatistics(answers, server: "pg1", at: 0) as PostgresStatistics?)
+            PostgresStatistics(answers, server: "pg1", at: .zero) as PostgresStatistics?)
         return report
     }
 }

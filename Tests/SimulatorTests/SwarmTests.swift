@@ -47,7 +47,7 @@ struct SwarmTests {
         let outputs = try (0..<2).map { _ in
             try ChildProcess.run(
                 program, ["--seed", "6", "--minutes", "1", "--verbose"],
-                until: BootClock.now() + 3_600_000_000_000, captureLimit: 16 << 20)
+                until: BootClock.now() + .seconds(3600), captureLimit: 16 << 20)
         }
         // The last lines tell the speed, which is of this world.
         let traces = outputs.map { $0.output.split(separator: "\n").filter { !$0.hasPrefix("#") } }

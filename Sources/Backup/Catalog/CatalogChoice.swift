@@ -1,5 +1,4 @@
 public import Postgres
-internal import Supervision
 
 /// Chooses among the versions of Postgres that a repository holds.
 extension BackupCatalog {

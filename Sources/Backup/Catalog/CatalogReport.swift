@@ -1,4 +1,3 @@
-internal import Platform
 public import Postgres
 public import Supervision
 

@@ -2,7 +2,6 @@ internal import Glibc
 internal import Migration
 internal import Platform
 public import Postgres
-internal import Supervision
 
 /// How far a restore has got.
 public struct RestoreProgress: Hashable, Codable, Sendable {

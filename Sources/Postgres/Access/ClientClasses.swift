@@ -1,5 +1,3 @@
-internal import Platform
-
 /// The classes of client addresses that the rules tell apart (docs/internals/access.md).
 ///
 /// A class is a network without the smaller networks that other rules name. The proxy beside the server

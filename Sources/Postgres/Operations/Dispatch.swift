@@ -1,4 +1,3 @@
-internal import Consensus
 internal import Platform
 internal import Supervision
 internal import Synchronization

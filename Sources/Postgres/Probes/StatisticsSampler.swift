@@ -1,4 +1,3 @@
-internal import Consensus
 public import Platform
 internal import Supervision
 

@@ -2,7 +2,6 @@ internal import Config
 internal import Glibc
 internal import Issuing
 package import Platform
-internal import Supervision
 
 /// What the operator has set of TLS, in postgresql.conf, by `config set` or by ALTER SYSTEM, and whether
 /// Postgres could use it.

@@ -1,4 +1,3 @@
-internal import Consensus
 internal import Glibc
 internal import Platform
 internal import Supervision

@@ -1,4 +1,3 @@
-internal import Platform
 internal import Synchronization
 
 /// How a detached session goes on at the next primary. The client's messages wait until all of it is there.

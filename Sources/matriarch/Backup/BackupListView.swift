@@ -1,4 +1,5 @@
 import Backup
+import Platform
 import Postgres
 import Supervision
 

@@ -1,4 +1,5 @@
 import Backup
+import Platform
 import Postgres
 
 /// What `matriarch backup create` prints while it waits.

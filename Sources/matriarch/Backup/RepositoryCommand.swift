@@ -1,6 +1,5 @@
 import Backup
 import Config
-import Consensus
 import Control
 import Platform
 import Supervision

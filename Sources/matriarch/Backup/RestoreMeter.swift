@@ -1,7 +1,6 @@
 import Backup
 import Control
 import Platform
-import Postgres
 
 /// Shows the progress of a restore: in one line that is redrawn on a terminal, and in plain lines otherwise.
 final class RestoreMeter {

@@ -49,13 +49,6 @@ struct MemberChangeCommand: Subcommand {
         guard isDryRun || terminal != nil && !invocation.has(.yes) else { return nil }
         let question = [Flag.command: invocation.entry.name, .node: name]
         let reply = conversation.ask(.memberPreview, question, as: MemberPreview.self)
-        // An older agent does not know the request.
-        if reply.code == .usage {
-            let age = "the agent on this node is too old to say what this would do"
-            return isDryRun
-                ? fail(.refused, "\(age); upgrade it for --dry-run. Nothing was changed")
-                : confirm("Automatic failover may end: \(age).\n")
-        }
         guard let preview = reply.value else { return reply.failed() }
         let answer = preview.answer
         guard answer.verdict == .accepted else {

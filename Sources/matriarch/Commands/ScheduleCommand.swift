@@ -1,6 +1,5 @@
 import Consensus
 import Control
-import Platform
 import Postgres
 import Supervision
 

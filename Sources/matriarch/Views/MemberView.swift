@@ -1,3 +1,4 @@
+import Platform
 import Supervision
 
 /// `matriarch status NODE` for people: all that the status has of one member, a fact on a line.

@@ -1,4 +1,5 @@
 import Control
+import Platform
 import Supervision
 
 /// `matriarch status` for people: the cluster in a few lines, then one line per member.

@@ -1,5 +1,4 @@
 import Backup
-import Config
 import Control
 import Platform
 import Postgres

@@ -1,5 +1,4 @@
 import Backup
-import Config
 import Consensus
 import Platform
 import Postgres

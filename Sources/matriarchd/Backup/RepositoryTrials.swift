@@ -2,7 +2,6 @@ import Backup
 import Consensus
 import Control
 import Platform
-import Supervision
 
 /// Runs the steps of a `RepositoryTrial` on this member and on others.
 final class RepositoryTrials {

@@ -2,7 +2,6 @@ import Consensus
 import Control
 import Platform
 import Postgres
-import Supervision
 
 /// `account request`: passes each step of a command on roles or databases, or of a relayed session, to the
 /// member that does the work, and answers the steps that other members pass on.

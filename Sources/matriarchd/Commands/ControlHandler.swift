@@ -3,7 +3,6 @@ import Consensus
 import Control
 import HTTP
 import Platform
-import Postgres
 import Supervision
 
 /// Answers the requests of the control socket. It reads the node's view, and submits changes to the node.

@@ -1,10 +1,8 @@
 import Config
-import Consensus
 import FoundationEssentials
 import Glibc
 import Platform
 import Postgres
-import Supervision
 
 /// The primary's end of the sessions that the agents carry for `matriarch connect` (`RelayStep`).
 ///

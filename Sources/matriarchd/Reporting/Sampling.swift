@@ -1,5 +1,4 @@
 import Config
-import Consensus
 import HTTP
 import Platform
 import Postgres

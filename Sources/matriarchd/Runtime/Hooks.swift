@@ -1,5 +1,4 @@
 import Config
-import Consensus
 import Platform
 import Supervision
 

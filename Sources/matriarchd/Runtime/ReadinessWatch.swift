@@ -1,4 +1,3 @@
-import Consensus
 import Platform
 import Postgres
 import Supervision

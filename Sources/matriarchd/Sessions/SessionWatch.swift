@@ -1,4 +1,3 @@
-import Config
 import Consensus
 import Platform
 import Postgres

@@ -1,6 +1,5 @@
 import Config
 import Consensus
-import HTTP
 import Peers
 import Platform
 import Postgres

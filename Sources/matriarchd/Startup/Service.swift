@@ -3,7 +3,6 @@ import Glibc
 import HTTP
 import Peers
 import Platform
-import Supervision
 
 /// The agent's process from start to exit: it builds the parts, connects them and runs the loop.
 final class Service {

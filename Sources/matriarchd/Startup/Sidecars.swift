@@ -1,5 +1,4 @@
 import Config
-import Consensus
 import Glibc
 import Platform
 import Postgres

@@ -74,7 +74,7 @@ extension RealPostgres {
                 }
                 // As the readiness check does, this client asks for TLS and does not log in.
                 let address = try #require(
-                    SocketAddress(host: home.entrance.host, port: UInt16(home.entrance.port)))
+                    SocketAddress(host: home.entrance.address, port: UInt16(home.entrance.port)))
                 let probe = try Sockets.connectBlocking(to: address, timeout: Arena.timeout)
                 defer { close(probe) }
                 _ = try Sockets.write(probe, [0, 0, 0, 8, 4, 210, 22, 47])

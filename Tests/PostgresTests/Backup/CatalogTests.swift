@@ -1,3 +1,4 @@
+import Platform
 import Supervision
 import TestSupport
 import Testing

@@ -240,7 +240,7 @@ import Testing
                 #expect(refused.report.systemIdentifier == again.systemIdentifier)
                 #expect(
                     try a.postgres.run(
-                        "pg_checksums", ["--check", "-D", a.postgres.dataDirectory], limit: 60
+                        "pg_checksums", ["--check", "-D", a.postgres.dataDirectory], timeout: .seconds(60)
                     )
                     .contains("Bad checksums:  0"))
             }

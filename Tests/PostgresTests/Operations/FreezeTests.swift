@@ -181,7 +181,7 @@ import Testing
     @Test(.requiresPostgres) func aRestoreCommandOfOnesOwnIsNeverRun() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = try Instance.withStandby()
+                let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
                 let trace = b.directory.file("restored")
                 let command = "restore_command = 'touch \(trace); false'"
                 let file = b.postgres.data("postgresql.conf")
@@ -202,7 +202,7 @@ import Testing
     @Test(.requiresPostgres) func aReceiverThatIsStoppedHardIsKilled() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = try Instance.withStandby()
+                let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
                 let receiver = try #require(try Postmaster.find(b.postgres)?.walReceivers().first)
                 try ProcessHandle(receiver)?.signal(SIGSTOP)
                 _ = b.attempt(.freeze)

@@ -12,7 +12,7 @@ import Testing
     @Test(.requiresPostgres) func segmentsAreSparseOnlyWhileASwitchoverIsExpected() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = try Instance.withStandby()
+                let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
                 var segments = SparseSegments(b.postgres)
                 func expect(_ value: String) throws {
                     _ = try waitFor("it is \(value)") {
@@ -323,7 +323,7 @@ import Testing
     @Test(.requiresPostgres) func aPromotionNeedsAnArmedGuardAFrozenStandbyAndThePlaceholder() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = try Instance.withStandby()
+                let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
                 let plan = PostgresOrder.promote(PromotionPlan(timeline: 2, skip: []))
                 #expect(b.attempt(plan).reason?.contains("not armed") == true)
                 try b.arm()

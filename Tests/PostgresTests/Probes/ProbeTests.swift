@@ -56,7 +56,7 @@ import Testing
                 #expect(try #require(probe.thread.now.finding.passedAt) < stopped)
                 #expect(kill(postmaster.entry.pid, SIGCONT) == 0)
                 _ = try waitFor("a probe passes again") {
-                    (probe.thread.now.finding.passedAt ?? 0) > stopped ? true : nil
+                    (probe.thread.now.finding.passedAt ?? .zero) > stopped ? true : nil
                 }
                 probe.thread.want(false)
                 _ = try waitFor("none is expected any more") { probe.thread.now.isExpected ? nil : true }

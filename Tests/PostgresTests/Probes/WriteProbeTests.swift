@@ -23,7 +23,7 @@ import Testing
                 let start = BootClock.now()
                 probe.thread.want(true)
                 _ = try waitFor("two probes pass") { heard.withLock { $0.count } >= 2 ? true : nil }
-                #expect(heard.withLock { $0.allSatisfy { $0 ?? 0 >= start } })
+                #expect(heard.withLock { $0.allSatisfy { $0 ?? .zero >= start } })
 
                 // Replicas that do not acknowledge: the writes of clients hang, and so does the probe.
                 _ = try a.sql("alter system set synchronous_standby_names = 'nobody'")

@@ -1,6 +1,4 @@
-internal import Consensus
 internal import Platform
-internal import Supervision
 
 /// Finds how far Postgres' archiver has got with the WAL of the primary's own timeline.
 struct OwnWAL {

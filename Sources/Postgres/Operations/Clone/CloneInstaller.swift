@@ -1,5 +1,4 @@
 internal import Platform
-internal import Supervision
 
 /// The last step of a clone: the base backup replaces the old data.
 ///

@@ -1,6 +1,5 @@
 internal import Glibc
 internal import Platform
-internal import Supervision
 
 /// What a copy may take of a disk without making the cluster read-only (docs/operate/storage.md).
 public struct DiskRoom: Sendable {

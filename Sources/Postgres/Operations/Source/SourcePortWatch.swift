@@ -1,5 +1,4 @@
 internal import CPostgres
-internal import Consensus
 internal import Glibc
 internal import Platform
 internal import Supervision

@@ -1,6 +1,5 @@
 internal import Config
 internal import Platform
-internal import Supervision
 
 /// Works out the settings that only a start can change (docs/internals/settings.md).
 struct StartSettings {

@@ -1,6 +1,5 @@
 internal import Consensus
 internal import Platform
-internal import Supervision
 
 /// A fast shutdown within a time bound (docs/internals/switchover.md: Stopping).
 struct Shutdown {

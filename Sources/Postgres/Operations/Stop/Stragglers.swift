@@ -1,6 +1,5 @@
 internal import Glibc
 internal import Platform
-internal import Supervision
 
 /// The processes that a stop waits for although nothing depends on them any more.
 ///

@@ -1,5 +1,3 @@
-internal import Platform
-
 /// Follows the SQL of a client as it passes. It notes every word, and keeps only the few statements and calls
 /// that a `CodeReader` must see.
 struct StatementScanner: Sendable {

@@ -1,5 +1,4 @@
 internal import CProxyTLS
-internal import Platform
 
 /// The proxy's end of a TLS connection with a client or a server. One thread uses it at a time.
 final class TLSLeg: @unchecked Sendable {
