@@ -22,8 +22,7 @@ struct ConfigurationCheck {
     private func error(_ finding: Finding) -> ConfigurationError {
         let key = finding.keys.first { configuration.isSet($0) } ?? finding.keys[0]
         let value = Setting.named(key)?.text(in: configuration)
-        return ConfigurationError(
-            at: configuration.origin(of: key), key: key, value: value, finding.problem)
+        return ConfigurationError(at: configuration.origin(of: key), key: key, value: value, finding.problem)
     }
 
     private func contradiction(_ keys: [String], _ problem: String) -> Finding {

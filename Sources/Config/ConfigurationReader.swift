@@ -195,9 +195,7 @@ struct ConfigurationReader {
         }
     }
 
-    private mutating func refuse(
-        _ key: String, _ value: String, _ origin: Origin, _ problem: String
-    ) {
+    private mutating func refuse(_ key: String, _ value: String, _ origin: Origin, _ problem: String) {
         errors.append(ConfigurationError(at: origin, key: key, value: value, problem))
     }
 

@@ -1,4 +1,3 @@
-import Glibc
 public import Platform
 
 /// What the network of links tells the agent, on the loop's thread. Any call may send, answer or set peers.

@@ -2,9 +2,6 @@ internal import Synchronization
 
 /// Blocking work on a thread of its own, which ends with it. The result comes back on the loop.
 public final class BackgroundJob: Sendable {
-    public struct Failure: Error, CustomStringConvertible {
-        public let description: String
-    }
 
     /// Bounds the threads of one kind of job. A thread counts until it ends, however long after its timeout:
     /// a disk that hangs keeps it for good.
@@ -38,7 +35,7 @@ public final class BackgroundJob: Sendable {
         then done: @escaping (Result<Value, any Error>) -> Void
     ) {
         var pending = Optional(done)
-        let fail = { (text: String) in pending.take()?(.failure(Failure(description: text))) }
+        let fail = { (text: String) in pending.take()?(.failure(Failure(text))) }
         if let limit, limit.isReached {
             loop.after(.zero) { [name] in fail("\(limit.most) earlier runs of the \(name) have not ended") }
             return

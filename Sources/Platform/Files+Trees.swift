@@ -168,17 +168,13 @@ extension Files {
         }
     }
 
-    private struct NotRemoved: Error, CustomStringConvertible {
-        let description: String
-    }
-
     /// Removes a directory with all that is in it. One that is not there is no error.
     public static func removeTree(_ path: String) throws {
         if !exists(path) { return }
         // An hour is enough for any number of files; a hung disk must not hold the worker for ever.
         let (exit, _, error) = try ChildProcess.run(
             "/bin/rm", ["-rf", "--one-file-system", path], until: .after(.seconds(3600)))
-        guard exit.isSuccess else { throw NotRemoved(description: "removing \(path): \(exit): \(error)") }
+        guard exit.isSuccess else { throw Failure("removing \(path): \(exit): \(error)") }
         try syncDirectory(directory(of: path))
     }
 

@@ -51,9 +51,7 @@ public enum Files {
     ///
     /// All at once for every process of this boot, as long as it is less than a page: a kill waits for the
     /// end of the one `pwrite`.
-    public static func overwrite(
-        _ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600
-    ) throws(SystemError) {
+    public static func overwrite(_ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600) throws(SystemError) {
         let fd = try system("open", path) { open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, mode) }
         defer { Glibc.close(fd) }
         let written = try system("pwrite", path) { pwrite(fd, bytes, bytes.count, 0) }

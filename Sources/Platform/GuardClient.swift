@@ -209,9 +209,7 @@ public final class GuardLink {
     }
 
     /// Asks; `completion` is called exactly once, on the loop, and never before this returns.
-    public func send(
-        _ request: GuardRequest, timeout: Duration, _ completion: @escaping Completion
-    ) {
+    public func send(_ request: GuardRequest, timeout: Duration, _ completion: @escaping Completion) {
         let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
         pending.append(Pending(timer: timer, deadline: deadline, completion: completion))

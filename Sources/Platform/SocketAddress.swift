@@ -155,9 +155,7 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// The address that `fill` (accept, getsockname…) writes; nil when it fails or writes an unknown family.
     static func received(_ fill: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int32)
-        -> (
-            result: Int32, address: SocketAddress?
-        )
+        -> (result: Int32, address: SocketAddress?)
     {
         var storage = sockaddr_storage()
         var length = socklen_t(MemoryLayout<sockaddr_storage>.size)

@@ -56,3 +56,10 @@ public func closingOnFailure(_ fd: Int32, _ setUp: () throws(SystemError) -> Voi
         throw error
     }
 }
+
+/// An error that is only reported: no caller tells it from another.
+public struct Failure: Error, Equatable, CustomStringConvertible {
+    public let description: String
+
+    public init(_ description: String) { self.description = description }
+}

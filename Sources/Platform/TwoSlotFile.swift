@@ -146,8 +146,7 @@ public struct TwoSlotFile: Sendable {
             return .bad("\(path): format \(number(8..<12)), this program reads format \(format)")
         }
         guard number(20..<28) == UInt64(payload.count) else {
-            return .bad(
-                "\(path): \(payload.count) bytes where the header says \(number(20..<28)), torn")
+            return .bad("\(path): \(payload.count) bytes where the header says \(number(20..<28)), torn")
         }
         guard number(28..<32) == UInt64(CRC32C.checksum([header, payload].joined())) else {
             return .bad("\(path): checksum does not match, torn or damaged")

@@ -1,8 +1,8 @@
+import Platform
 import Postgres
 
 /// The value of `--at`: a time as `restore --to-time` reads it, `in 2h`, or the next `02:00`.
 struct ScheduleTime: Equatable {
-    struct Refusal: Error, CustomStringConvertible { let description: String }
 
     /// A later time is more likely a mistyped year than a plan.
     private static let mostDays: Int64 = 366
@@ -16,7 +16,7 @@ struct ScheduleTime: Equatable {
     let assumedZone: String?
 
     init(_ text: String, now: RestoreTime = .now, zone: RestoreTime.Zone = RestoreTime.localZone)
-        throws(Refusal)
+        throws(Failure)
     {
         let words = text.split(whereSeparator: \.isWhitespace).joined(separator: " ").lowercased()
         let time: RestoreTime
@@ -29,24 +29,24 @@ struct ScheduleTime: Equatable {
         } else {
             (time, assumedZone) = try Self.read(text, now: now, zone: zone)
         }
-        guard time > now else { throw Refusal(description: "'\(text)' is in the past: it is \(now) now") }
+        guard time > now else { throw Failure("'\(text)' is in the past: it is \(now) now") }
         guard time.microseconds - now.microseconds <= Self.mostDays * Self.day * 1_000_000 else {
-            throw Refusal(description: "'\(text)' is more than \(Self.mostDays) days ahead")
+            throw Failure("'\(text)' is more than \(Self.mostDays) days ahead")
         }
         seconds = (time.microseconds + 999_999) / 1_000_000
     }
 
-    private static func read(_ text: String, now: RestoreTime, zone: RestoreTime.Zone) throws(Refusal)
+    private static func read(_ text: String, now: RestoreTime, zone: RestoreTime.Zone) throws(Failure)
         -> (time: RestoreTime, assumedZone: String?)
     {
         do { return try RestoreTime.read(text, now: now, zone: zone, forms: forms) } catch {
-            throw Refusal(description: "\(error)")
+            throw Failure("\(error)")
         }
     }
 
     /// The first day on which that time of day is still ahead. A zone may be a day behind UTC or ahead of it.
     private static func next(_ words: String, clock: Substring, now: RestoreTime, zone: RestoreTime.Zone)
-        throws(Refusal) -> (time: RestoreTime, assumedZone: String?)
+        throws(Failure) -> (time: RestoreTime, assumedZone: String?)
     {
         let present = now.microseconds / 1_000_000
         var day = present - Self.day

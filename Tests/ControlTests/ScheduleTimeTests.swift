@@ -1,3 +1,4 @@
+import Platform
 import Postgres
 import Testing
 
@@ -31,13 +32,13 @@ import Testing
         ("2:00 pm", "time zone is not understood"), ("02:00:61", "no such date or time"),
     ])
     func whatIsNoTimeAheadIsRefused(text: String, reason: String) {
-        let error = #expect(throws: ScheduleTime.Refusal.self) { try read(text) }
+        let error = #expect(throws: Failure.self) { try read(text) }
         #expect(error?.description.contains(reason) == true, "\(error?.description ?? "")")
     }
 
     @Test func anHourThatTheClocksSkipOrRepeatIsRefusedUntilItIsOver() throws {
         for now in ["2026-03-28 20:00Z", "2026-10-24 20:00Z"] {
-            #expect(throws: ScheduleTime.Refusal.self) { try read("02:30", at: now) }
+            #expect(throws: Failure.self) { try read("02:30", at: now) }
         }
         let next = try read("02:30", at: "2026-03-29 12:00Z")
         #expect(RestoreTime(seconds: next.seconds).description == "2026-03-30 00:30:00+00")

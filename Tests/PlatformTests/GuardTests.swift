@@ -110,7 +110,7 @@ import Testing
             (.arm(epoch: 0, deadline: far), "epoch", nil, .zero),
             (.arm(epoch: 5, deadline: .zero), "forever", nil, .zero),
             (.arm(epoch: 5, deadline: past), "late", nil, .zero),
-            (.arm(epoch: 5, deadline: near), nil, Instant(nanoseconds: 5), near),
+            (.arm(epoch: 5, deadline: near), nil, 5, near),
             (.arm(epoch: 4, deadline: far), "stale", 5, near),
             (.renew(epoch: 4, deadline: far), "stale", 5, near),
             (.renew(epoch: 6, deadline: far), "stale", 5, near),
@@ -124,10 +124,10 @@ import Testing
             (.arm(epoch: 7, deadline: far), "over", nil, .zero),
             (.arm(epoch: 6, deadline: far), "over", nil, .zero),
             (.renew(epoch: 7, deadline: far), "unarmed", nil, .zero),
-            (.arm(epoch: 8, deadline: far), nil, Instant(nanoseconds: 8), far),
+            (.arm(epoch: 8, deadline: far), nil, 8, far),
             (.kill, nil, nil, .zero),
             (.arm(epoch: 8, deadline: far), "over", nil, .zero),
-            (.arm(epoch: 9, deadline: far), nil, Instant(nanoseconds: 9), far),
+            (.arm(epoch: 9, deadline: far), nil, 9, far),
         ]
         for row in table {
             if let reason = row.reason {

@@ -26,7 +26,7 @@ struct AddressTests {
         "10.0.0.0/8 127.0.0.1", "db/8 127.128.0.1", "::/0 ::1",
     ])
     func aWrongLineSpoilsTheFile(line: String) {
-        #expect(throws: UnusableFile.self) { try ClientClasses("0.0.0.0/0 127.128.0.1\n\(line)\n") }
+        #expect(throws: Failure.self) { try ClientClasses("0.0.0.0/0 127.128.0.1\n\(line)\n") }
     }
 
     /// Test case 2 of RFC 4231.

@@ -138,16 +138,12 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func confirm(_ instance: PostgresInstance) throws {
         let tool = PgBackRest(instance, stanza: repository.stanza, rank: rank ?? .first)
-        let deadline = Deadline.after(.seconds(20))
-        func isInForce() throws -> Bool {
+        let isInForce = try Deadline.poll(for: .seconds(20), every: .milliseconds(100)) {
             let archiver = try RunningArchiver(instance, within: .seconds(5))
             return try tool.isWritten(policy) && archiver.command == tool.archiveCommand
                 && archiver.library.isEmpty
         }
-        while !(try isInForce()) {
-            if deadline.isPast { throw BackupError("Postgres has not taken the archive_command") }
-            Deadline.pause(.milliseconds(100))
-        }
+        guard isInForce else { throw BackupError("Postgres has not taken the archive_command") }
         do throws(BackupError) {
             try tool.run(
                 [PgBackRest.shortTimeoutOption, "--archive-timeout=60", "check"], within: .seconds(70))

@@ -50,8 +50,7 @@ public struct RestoredCopy {
     public func start(port: Int) throws {
         // The method md5 uses SCRAM for every role that has such a password.
         let hba = instance.data("pg_hba.conf")
-        try Files.replace(
-            hba, "local all all trust\nhost all all 127.0.0.1/32 md5\n")
+        try Files.replace(hba, "local all all trust\nhost all all 127.0.0.1/32 md5\n")
         try Files.replace(instance.data("pg_ident.conf"), "")
         try write(
             isolation + paths() + [

@@ -25,8 +25,7 @@ extension StatusReport {
                 found.append(Finding(.alarm, "source", sourceSummary, remedy: "matriarch explain"))
             }
         } else if !writable {
-            found.append(
-                Finding(.alarm, "cluster", "clients can't write", remedy: "matriarch explain"))
+            found.append(Finding(.alarm, "cluster", "clients can't write", remedy: "matriarch explain"))
         }
         if paused {
             found.append(

@@ -137,8 +137,7 @@ public final class ControlServer {
 
     private func cutOffIfTooFarBehind(_ id: ControlRequestID, _ client: Client) {
         if client.output.count - client.sent <= Self.backlogLimit { return wait(client) }
-        Log.warning(
-            "a client of the control socket does not read", [("pid", "\(client.credentials.pid)")])
+        Log.warning("a client of the control socket does not read", [("pid", "\(client.credentials.pid)")])
         leave(id)
     }
 
@@ -172,8 +171,7 @@ public final class ControlServer {
             return finish(id, .tryAgain, reason: "the agent has \(Self.clientLimit) clients already")
         }
         setTimer(client, Self.requestTime) { [unowned self] in
-            finish(
-                id, .usage, reason: "no whole request came within \(Self.requestTime.wholeSeconds) s")
+            finish(id, .usage, reason: "no whole request came within \(Self.requestTime.wholeSeconds) s")
         }
     }
 

@@ -33,8 +33,7 @@ struct ReleasedFiles {
             OperatorTLS.replaceable + winning.map(\.key)
             + ["primary_conninfo", "primary_slot_name", "synchronous_standby_names"]
         let automatic = try tls.restored + following(verification: tls.verification)
-        contents["postgresql.auto.conf"] = try settings.automatic(
-            without: Set(removed), with: automatic)
+        contents["postgresql.auto.conf"] = try settings.automatic(without: Set(removed), with: automatic)
 
         notes = try replicationNotes + slotNotes() + tls.notes + archiveNotes(settings.backupTool)
         let hba = try? Files.readText(AccessRules.hbaFile(member.instance))

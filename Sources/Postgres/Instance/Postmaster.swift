@@ -107,8 +107,7 @@ package struct Postmaster {
             Log.warning("the walreceiver does not end: killing it", [("pid", String(handle.pid))])
             try handle.signal(SIGKILL)
             guard handle.waitUntilGone(until: .after(Self.timeout)) else {
-                throw PostgresError.refused(
-                    "ending the walreceiver", "process \(handle.pid) can't be killed")
+                throw PostgresError.refused("ending the walreceiver", "process \(handle.pid) can't be killed")
             }
         }
     }

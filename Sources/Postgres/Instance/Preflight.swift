@@ -1,10 +1,5 @@
 internal import Glibc
-internal import Platform
-
-/// A reason not to start at all, which editing, chown or another binary repairs (exit status 78).
-public struct PreflightFailure: Error, Hashable, Sendable, CustomStringConvertible {
-    public let description: String
-}
+public import Platform
 
 extension PostgresInstance {
     /// Checks that Postgres can run here before anything is begun.
@@ -12,10 +7,10 @@ extension PostgresInstance {
     /// - Returns: the major version of the programs.
     /// - Throws: with what is wrong and what would be right.
     @discardableResult
-    public func preflight() throws(PreflightFailure) -> Int {
+    public func preflight() throws(Failure) -> Int {
         guard OwnUser.uid != 0 else {
-            throw PreflightFailure(
-                description: "Postgres refuses to run as root: start matriarchd as the user that owns "
+            throw Failure(
+                "Postgres refuses to run as root: start matriarchd as the user that owns "
                     + "\(dataDirectory), such as postgres")
         }
         try checkPrograms()
@@ -27,19 +22,19 @@ extension PostgresInstance {
             try checkWALDirectory()
             return major
         } catch {
-            throw PreflightFailure(description: "\(error)")
+            throw Failure("\(error)")
         }
     }
 
     /// - Returns: the major version of the programs, if it can be used.
     @discardableResult
-    public func checkVersion() throws(PreflightFailure) -> Int {
+    public func checkVersion() throws(Failure) -> Int {
         let major = Int(try requiring { try DataDirectory.binaryVersion(self) }) ?? 0
         let supported = PostgresVersion.supported
         let isNewer = major > supported.upperBound
         if supported.contains(major) || isNewer && allowsNewerVersion { return major }
-        throw PreflightFailure(
-            description: "\(binDirectory) has Postgres \(major): \(supported.lowerBound) to "
+        throw Failure(
+            "\(binDirectory) has Postgres \(major): \(supported.lowerBound) to "
                 + "\(supported.upperBound) can be used"
                 + (isNewer ? ". To try this one anyway, set allow_newer_postgres = on" : ""))
     }
@@ -48,56 +43,56 @@ extension PostgresInstance {
     /// that commits before the checkpointer has begun its work goes alone.
     ///
     /// - Throws: with the release that would do.
-    public func checkWaitingCommits() throws(PreflightFailure) {
+    public func checkWaitingCommits() throws(Failure) {
         let text = try requiring { try run("postgres", ["--version"], timeout: .seconds(10)) }
         if let refusal = Self.refusal(toRelease: text) { throw refusal }
     }
 
     /// - Parameter text: what `postgres --version` says.
-    package static func refusal(toRelease text: String) -> PreflightFailure? {
+    package static func refusal(toRelease text: String) -> Failure? {
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)\.(\d+)/#),
             let major = Int(match.1), let minor = Int(match.2),
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least
         else { return nil }
-        return PreflightFailure(
-            description: "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes that no "
+        return Failure(
+            "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes that no "
                 + "standby has while it starts; \(major).\(least) or newer does not")
     }
 
     /// Makes the checks that do not need to run as Postgres's user.
-    public func checkPrograms() throws(PreflightFailure) {
+    public func checkPrograms() throws(Failure) {
         for name in ["postgres", "initdb", "pg_basebackup", "pg_controldata"]
         where !Files.exists(program(name)) {
-            throw PreflightFailure(
-                description: "\(program(name)) is missing: install PostgreSQL's server, or set "
+            throw Failure(
+                "\(program(name)) is missing: install PostgreSQL's server, or set "
                     + "postgres_bin_directory to where its programs are")
         }
     }
 
     /// Refuses a data directory path that a clone could not be moved to. Existing data is accepted there,
     /// because it works until it has to be cloned anew.
-    public func checkDataDirectoryPath() throws(PreflightFailure) {
+    public func checkDataDirectoryPath() throws(Failure) {
         guard DataDirectory.isAbsent(self) else { return }
         try requiring { try DataDirectory.checkReplaceable(self) }
     }
 
     /// Refuses a `wal_directory` that can't be used, as far as this user can tell.
-    public func checkWALDirectory() throws(PreflightFailure) {
+    public func checkWALDirectory() throws(Failure) {
         try requiring { try WALStorage(instance: self).check() }
     }
 
     /// Puts pg_wal back where a crash took it away in the middle of a move to `wal_directory`.
-    public func finishMovingWAL() throws(PreflightFailure) {
+    public func finishMovingWAL() throws(Failure) {
         try requiring { try WALStorage(instance: self).finishSwitch() }
     }
 
     /// Runs a step whose error keeps the agent from starting.
-    private func requiring<Value>(_ step: () throws -> Value) throws(PreflightFailure) -> Value {
-        do { return try step() } catch { throw PreflightFailure(description: "\(error)") }
+    private func requiring<Value>(_ step: () throws -> Value) throws(Failure) -> Value {
+        do { return try step() } catch { throw Failure("\(error)") }
     }
 
     /// A clone is built beside the data directory and then renamed to it.
-    private func checkParent() throws(PreflightFailure) {
+    private func checkParent() throws(Failure) {
         var parent = Files.directory(of: dataDirectory)
         while access(parent, W_OK | X_OK) != 0 {
             let error = SystemError(call: "access", code: errno)
@@ -105,8 +100,8 @@ extension PostgresInstance {
                 parent = Files.directory(of: parent)
                 continue
             }
-            throw PreflightFailure(
-                description: "data_directory = '\(dataDirectory)': \(parent): \(error.reason): "
+            throw Failure(
+                "data_directory = '\(dataDirectory)': \(parent): \(error.reason): "
                     + "\(OwnUser.name) must be able to make directories there")
         }
     }

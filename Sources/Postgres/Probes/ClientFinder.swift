@@ -77,8 +77,7 @@ public final class ClientFinder {
                 switch result {
                 case .success(let answer): done(answer)
                 case .failure(let error):
-                    warning.log(
-                        "a client's session can't be looked up", [("error", error.description)])
+                    warning.log("a client's session can't be looked up", [("error", error.description)])
                     done(nil)
                 }
             }

@@ -6,10 +6,6 @@ package import Platform
 /// What the operator has set of TLS, in postgresql.conf, by `config set` or by ALTER SYSTEM, and whether
 /// Postgres could use it.
 package struct OperatorTLS {
-    /// Why a file is of no use, and what would be right.
-    struct Unusable: Error, CustomStringConvertible {
-        let description: String
-    }
 
     struct Pair: Equatable {
         let certificate: String
@@ -75,12 +71,12 @@ package struct OperatorTLS {
 
     private var keyFile: String { path("ssl_key_file") ?? instance.data("server.key") }
 
-    func key() throws(Unusable) -> String { try read("ssl_key_file", keyFile) }
+    func key() throws(Failure) -> String { try read("ssl_key_file", keyFile) }
 
     /// The certificate and key that Postgres would load by these settings.
     ///
     /// - Parameter isNew: the operator is about to put them into use, so the dates count too.
-    func pair(isNew: Bool = false) throws(Unusable) -> Pair {
+    func pair(isNew: Bool = false) throws(Failure) -> Pair {
         let pair = Pair(certificate: path("ssl_cert_file") ?? instance.data("server.crt"), key: keyFile)
         let (certificate, key) = ("ssl_cert_file '\(pair.certificate)'", "ssl_key_file '\(pair.key)'")
         _ = try read("ssl_cert_file", pair.certificate)
@@ -89,20 +85,18 @@ package struct OperatorTLS {
         let isKnown = stat(pair.key, &status) == 0
         let forbidden: mode_t = status.st_uid == geteuid() ? 0o077 : 0o037
         guard isKnown, [0, geteuid()].contains(status.st_uid), status.st_mode & forbidden == 0 else {
-            throw Unusable(
-                description: "\(key) must belong to \(OwnUser.name) with mode 0600, or to root with mode 0640"
-            )
+            throw Failure("\(key) must belong to \(OwnUser.name) with mode 0600, or to root with mode 0640")
         }
         switch CertificateCheck.problem(certificate: pair.certificate, key: isKeyLocked ? nil : pair.key) {
         case nil: return pair
         case .outOfDate(let reason):
             guard isNew else { return pair }
-            throw Unusable(description: "\(certificate) \(reason): clients that verify it would not get in")
+            throw Failure("\(certificate) \(reason): clients that verify it would not get in")
         case .certificate(let reason):
-            throw Unusable(description: "\(certificate) is no usable certificate in PEM form: \(reason)")
+            throw Failure("\(certificate) is no usable certificate in PEM form: \(reason)")
         case .key:
-            throw Unusable(description: "\(key) is no private key in PEM form, or it needs a passphrase")
-        case .mismatch: throw Unusable(description: "\(key) is not the key of \(certificate)")
+            throw Failure("\(key) is no private key in PEM form, or it needs a passphrase")
+        case .mismatch: throw Failure("\(key) is not the key of \(certificate)")
         }
     }
 
@@ -115,35 +109,34 @@ package struct OperatorTLS {
     var preventsReload: Bool { isKeyLocked && !Self.isTrue(values["ssl_passphrase_command_supports_reload"]) }
 
     /// The text of `ssl_ca_file`; empty without one. The revocation list is checked too.
-    func authorities() throws(Unusable) -> String {
+    func authorities() throws(Failure) -> String {
         if let path = path("ssl_crl_file"),
             CertificateCheck.contents(of: try read("ssl_crl_file", path))?.revocationLists ?? 0 == 0
         {
-            throw Unusable(description: "ssl_crl_file '\(path)' holds no revocation list in PEM form")
+            throw Failure("ssl_crl_file '\(path)' holds no revocation list in PEM form")
         }
         guard let path = path("ssl_ca_file") else { return "" }
         let text = try read("ssl_ca_file", path)
         guard CertificateCheck.contents(of: text)?.certificates ?? 0 > 0 else {
-            throw Unusable(description: "ssl_ca_file '\(path)' holds no certificate in PEM form")
+            throw Failure("ssl_ca_file '\(path)' holds no certificate in PEM form")
         }
         return text
     }
 
     /// Postgres silently takes its own parameters when it can't open that file.
-    func checkParametersFile() throws(Unusable) {
+    func checkParametersFile() throws(Failure) {
         if let path = path("ssl_dh_params_file") { _ = try read("ssl_dh_params_file", path) }
     }
 
-    private func read(_ name: String, _ path: String) throws(Unusable) -> String {
+    private func read(_ name: String, _ path: String) throws(Failure) -> String {
         var status = stat()
         // Opening a FIFO would never end.
         if path.contains(where: \.isNewline) || stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
         {
-            throw Unusable(description: "\(name) '\(path)' must be a regular file, with a name of one line")
+            throw Failure("\(name) '\(path)' must be a regular file, with a name of one line")
         }
         do { return try Self.text(of: path) } catch {
-            throw Unusable(
-                description: "\(name) '\(path)': \(error.reason): \(OwnUser.name) must be able to read it")
+            throw Failure("\(name) '\(path)': \(error.reason): \(OwnUser.name) must be able to read it")
         }
     }
 

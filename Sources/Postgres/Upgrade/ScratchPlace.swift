@@ -38,9 +38,8 @@ struct ScratchPlace {
                 ProcessTable.program($0.pid)?.path.hasSuffix("/postgres") == true
             }
         }
-        let deadline = Deadline.after(endTimeout)
         for process in try servers() { try ProcessHandle(process)?.signal(SIGQUIT) }
-        while try !servers().isEmpty, !deadline.isPast { Deadline.pause(.milliseconds(20)) }
+        try Deadline.poll(for: endTimeout, every: .milliseconds(20)) { try servers().isEmpty }
         _ = try ProcessTable.killAll(inDirectory: directory, uid: OwnUser.uid, until: .after(endTimeout))
     }
 }

@@ -90,13 +90,8 @@ public struct UpgradeCheck: Sendable {
 
     /// Tries for a while, because a standby restarts by itself to load slot copies or to raise settings.
     private func readSource() throws -> UpgradeSource {
-        let deadline = Deadline.after(.seconds(15))
-        while true {
-            do { return try UpgradeSource(of: instance) } catch {
-                if deadline.isPast { throw error }
-            }
-            Deadline.pause(.milliseconds(500))
-        }
+        try Wait.run(.seconds(15), every: .milliseconds(500)) { _ in try? UpgradeSource(of: instance) }
+            ?? UpgradeSource(of: instance)
     }
 
     private func newPrograms(of major: Int, in directory: String?) throws -> String {

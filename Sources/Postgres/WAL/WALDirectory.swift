@@ -155,8 +155,7 @@ package struct WALDirectory {
         // Postgres looks for the next history file in an unbroken sequence, so those in between stay as
         // placeholders.
         for timeline in strangers where timeline < newest {
-            try Files.replaceDurably(
-                "\(path)/\(WALNames.history(timeline))", Array(Self.placeholder.utf8))
+            try Files.replaceDurably("\(path)/\(WALNames.history(timeline))", Array(Self.placeholder.utf8))
         }
         return strangers
     }

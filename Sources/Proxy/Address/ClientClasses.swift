@@ -40,14 +40,14 @@ struct ClientClasses: Equatable {
     private let networks: [Network]
 
     /// - Throws: for any wrong line. Without it a client would get the alias of a wider network.
-    init(_ text: String) throws(UnusableFile) {
+    init(_ text: String) throws(Failure) {
         var networks: [Network] = []
         for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
         where !line.isEmpty {
             let words = line.split(separator: " ")
             guard words.count == 2, let range = AddressRange(words[0]),
                 let alias = SocketAddress(host: String(words[1]), port: 0), alias.isAlias
-            else { throw UnusableFile("line \(index + 1) is not a network and an alias in 127.128.0.0/9") }
+            else { throw Failure("line \(index + 1) is not a network and an alias in 127.128.0.0/9") }
             networks.append(Network(range: range, alias: alias.octets))
         }
         self.networks = networks.sorted { $0.range.prefix > $1.range.prefix }
@@ -80,7 +80,7 @@ struct LoopbackClasses {
     /// Empty while the rules need no classes.
     private(set) var members: [String: ClientClasses] = [:]
 
-    init(_ text: String) throws(UnusableFile) {
+    init(_ text: String) throws(Failure) {
         let lines = Dictionary(grouping: text.split(separator: "\n")) { String($0.prefix { $0 != " " }) }
         for (member, own) in lines {
             members[member] = try ClientClasses(
@@ -102,21 +102,21 @@ struct ClientClassFile {
     }
 
     /// - Parameter node: the member whose proxy has brought the client; nil for this one.
-    mutating func alias(of client: SocketAddress, through node: String?) throws(UnusableFile) -> [UInt8] {
+    mutating func alias(of client: SocketAddress, through node: String?) throws(Failure) -> [UInt8] {
         var path = ordinary.path
-        do throws(UnusableFile) {
+        do throws(Failure) {
             var classes = try ordinary.value()
             // An agent of release 0.4 writes no such file.
             if let node, LoopbackClasses.covers(client), Files.exists(loopback.path) {
                 path = loopback.path
                 let members = try loopback.value().members
-                guard members.isEmpty || members[node] != nil else { throw UnusableFile("it lacks \(node)") }
+                guard members.isEmpty || members[node] != nil else { throw Failure("it lacks \(node)") }
                 classes = members[node] ?? classes
             }
             if let alias = classes.alias(of: client) { return alias }
-            throw UnusableFile("no line covers \(client.host)")
+            throw Failure("no line covers \(client.host)")
         } catch {
-            throw UnusableFile("the classes of client addresses in \(path) can't be used: \(error)")
+            throw Failure("the classes of client addresses in \(path) can't be used: \(error)")
         }
     }
 }

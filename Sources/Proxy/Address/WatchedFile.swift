@@ -1,28 +1,22 @@
 internal import Glibc
 internal import Platform
 
-struct UnusableFile: Error, Equatable, CustomStringConvertible {
-    let description: String
-
-    init(_ description: String) { self.description = description }
-}
-
 /// A file of the agent in the runtime directory, read again whenever it has changed.
 struct WatchedFile<Value> {
     private static var mostBytes: Int { 1 << 20 }
 
     let path: String
-    private let parse: (String) throws(UnusableFile) -> Value
-    private var known: (stamp: [Int], value: Result<Value, UnusableFile>)?
+    private let parse: (String) throws(Failure) -> Value
+    private var known: (stamp: [Int], value: Result<Value, Failure>)?
 
-    init(_ path: String, _ parse: @escaping (String) throws(UnusableFile) -> Value) {
+    init(_ path: String, _ parse: @escaping (String) throws(Failure) -> Value) {
         (self.path, self.parse) = (path, parse)
     }
 
-    mutating func value() throws(UnusableFile) -> Value {
+    mutating func value() throws(Failure) -> Value {
         var status = stat()
         guard stat(path, &status) == 0 else {
-            throw UnusableFile(SystemError(call: "stat", code: errno).reason)
+            throw Failure(SystemError(call: "stat", code: errno).reason)
         }
         let stamp = [
             Int(truncatingIfNeeded: status.st_ino), status.st_size, status.st_ctim.tv_sec,
@@ -33,9 +27,9 @@ struct WatchedFile<Value> {
         do {
             text = try Files.readText(path, limit: Self.mostBytes)
         } catch {
-            throw UnusableFile(error.reason)
+            throw Failure(error.reason)
         }
-        let value = Result { () throws(UnusableFile) in try parse(text) }
+        let value = Result { () throws(Failure) in try parse(text) }
         known = (stamp, value)
         return try value.get()
     }

@@ -98,9 +98,7 @@ final class CancelHandler: @unchecked Sendable {
     }
 
     func complainOfEncryptedCancel() {
-        encryptedWarning.log(
-            "a TLS connection is closed: it may carry a cancel that cannot be made safe now"
-        )
+        encryptedWarning.log("a TLS connection is closed: it may carry a cancel that cannot be made safe now")
     }
 
     // MARK: The way of a cancel in the clear

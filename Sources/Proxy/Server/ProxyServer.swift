@@ -6,10 +6,6 @@ internal import Synchronization
 ///
 /// It knows nothing of the cluster but the newest directives. Without one, clients wait.
 public final class ProxyServer {
-    /// Another process serves the same runtime directory.
-    public struct AlreadyRunning: Error, CustomStringConvertible {
-        public let description: String
-    }
 
     private let options: ProxyOptions
     private let loop: EventLoop
@@ -39,7 +35,7 @@ public final class ProxyServer {
     /// Starts to listen; clients wait until the loop runs and a directive has come. After a re-exec the
     /// server resumes from the `UpgradeState`.
     ///
-    /// - Throws: `AlreadyRunning`, or `SystemError`: EADDRINUSE and the like for a port, ENOENT or EACCES for
+    /// - Throws: `Failure`, or `SystemError`: EADDRINUSE and the like for a port, ENOENT or EACCES for
     ///   the runtime directory.
     public init(options: ProxyOptions, loop: EventLoop) throws {
         self.options = options
@@ -50,7 +46,7 @@ public final class ProxyServer {
             let path = options.runtimeDirectory + "/proxy.lock"
             lock = try upgradeState.map { FileLock(fd: $0.lock, path: path) } ?? Files.lock(path)
         } catch let held as FileLock.Held {
-            throw AlreadyRunning(description: "another matriarch-proxy runs here: \(held)")
+            throw Failure("another matriarch-proxy runs here: \(held)")
         }
         sessionLimit = Self.raiseDescriptorLimit()
         do {

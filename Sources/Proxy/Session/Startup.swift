@@ -169,9 +169,7 @@ struct Refusal: Equatable {
     let hint: String?
 
     /// Nobody can serve the client now; clients and pools know this state as "try again".
-    static func nowhere(
-        _ purpose: ProxyPurpose, _ reason: String, kind: RefusalKind = .noServer
-    ) -> Refusal {
+    static func nowhere(_ purpose: ProxyPurpose, _ reason: String, kind: RefusalKind = .noServer) -> Refusal {
         let (what, next) =
             switch purpose {
             case .writes: ("writable primary", "the new primary")

@@ -28,12 +28,9 @@ struct PromoteCommand: Subcommand {
 
     /// The leader answers once it has had a fresh look at the source.
     private func ask(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
-        let deadline = Deadline.after(Self.timeout)
-        while true {
-            let isLast = deadline.isPast
-            let reply = conversation.askForChange(arguments, willRetry: !isLast)
-            if reply.code != .tryAgain || isLast { return reply }
-            Deadline.pause(.milliseconds(30))
-        }
+        Wait.run(Self.timeout, every: .milliseconds(30)) { _ in
+            let reply = conversation.askForChange(arguments, willRetry: true)
+            return reply.code == .tryAgain ? nil : reply
+        } ?? conversation.askForChange(arguments)
     }
 }

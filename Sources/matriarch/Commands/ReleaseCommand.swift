@@ -25,25 +25,21 @@ struct ReleaseCommand: Subcommand {
     }
 
     func run() -> ExitCode {
-        let (deadline, lastTry) = (newDeadline, Deadline.after(Self.exitTimeout))
-        while !deadline.isPast {
+        let lastTry = Deadline.after(Self.exitTimeout)
+        return Wait.run(timeout, every: Self.askInterval) { _ -> ExitCode? in
             let reply = conversation.ask(.release, [.dryRun: "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
             let (code, failure) = (reply.code, reply.failure)
-            if code == .unreachable {
-                // An agent that is starting or exiting has the state, but no control socket.
-                if let code = releaseNode() { return code }
-            } else if code != .tryAgain || lastTry.isPast {
-                let hint = "; if the others are released, stop matriarchd here and run this again"
-                let isAlone = code == .tryAgain && conversation.status()?.writable != true
-                return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
-            }
-            Deadline.pause(Self.askInterval)
-        }
-        return late()
+            // An agent that is starting or exiting has the state, but no control socket.
+            if code == .unreachable { return releaseNode() }
+            if code == .tryAgain, !lastTry.isPast { return nil }
+            let hint = "; if the others are released, stop matriarchd here and run this again"
+            let isAlone = code == .tryAgain && conversation.status()?.writable != true
+            return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
+        } ?? late()
     }
 
-    private var newDeadline: Deadline { Deadline.after(configuration.stopTimeout + Self.margin) }
+    private var timeout: Duration { configuration.stopTimeout + Self.margin }
 
     private func releaseCluster(_ plan: [String]) -> ExitCode {
         if invocation.has(.dryRun) { return show(plan: plan) }
@@ -51,19 +47,16 @@ struct ReleaseCommand: Subcommand {
         let code = conversation.askForChange([:]).code
         guard code == .done else { return code }
         conversation.tell("Waiting until Postgres has stopped")
-        let deadline = newDeadline
-        while !deadline.isPast {
-            Deadline.pause(Self.pollInterval)
-            guard !Sockets.answers(conversation.socketPath) else { continue }
+        return Wait.run(timeout, every: Self.pollInterval) { _ -> ExitCode? in
+            guard !Sockets.answers(conversation.socketPath) else { return nil }
             let outcome = agentProgram([])
             switch outcome.code {
-            case .tryAgain: continue
+            case .tryAgain: return nil
             case .usage:
                 return fail(.tryAgain, "matriarchd ended before it knew of the release: start it again")
             default: return show(outcome)
             }
-        }
-        return late()
+        } ?? late()
     }
 
     /// - Returns: nil while an agent has the state.

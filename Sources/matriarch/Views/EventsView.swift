@@ -11,8 +11,7 @@ struct EventsView {
             let text = "\(event.kind): \(event.text)" + phases(event, opening: " [", closing: "]")
             return screen.hang(paint(text, event.level), behind: heading(event))
         case .story(let story):
-            let first = screen.hang(
-                screen.paint(story.text, .strong), behind: heading(story.opening))
+            let first = screen.hang(screen.paint(story.text, .strong), behind: heading(story.opening))
             guard !story.opening.phases.isEmpty else { return first }
             let indent = String(repeating: " ", count: heading(story.opening).count)
             // No writes were lost at a bootstrap, and a primary that returned may have accepted writes all

@@ -19,8 +19,7 @@ struct Screen {
     static var current: Screen {
         let environment = ChildProcess.ownEnvironment
         let isPlain = environment["NO_COLOR"]?.isEmpty == false || environment["TERM"] == "dumb"
-        return Screen(
-            hasColours: StandardOutput.isTerminal && !isPlain, width: StandardOutput.size?.columns)
+        return Screen(hasColours: StandardOutput.isTerminal && !isPlain, width: StandardOutput.size?.columns)
     }
 
     func paint(_ text: String, _ colour: Colour) -> String {

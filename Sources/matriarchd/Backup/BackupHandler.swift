@@ -5,7 +5,7 @@ import Postgres
 import Supervision
 
 /// Serves `matriarch backup create` and `matriarch backup list` on any member.
-final class BackupHandler {
+final class BackupHandler: PeerService {
     /// Has the primary's agent read the repository now, or only its timelines; or asks how far a backup is.
     enum Question: PeerText {
         case read, timelines
@@ -34,18 +34,15 @@ final class BackupHandler {
     private static let timeout = Duration.seconds(60)
     private static let answerTimeout = Duration.seconds(2)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let keepers: [BackupKeeper]
     /// One reading answers all who asked before it began.
     private var listeners: [ControlCall] = []
     private var listing: BackgroundJob?
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clock: ClockWatch) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
         keepers = RepositoryRank.allCases.map { BackupKeeper($0, node: node, loop: loop, clock: clock) }
         (keepers[0].other, keepers[1].other) = (keepers[1], keepers[0])
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.backup) { [keepers] question, reply in
             switch question {
             case .backup(let ticket): reply(keepers[ticket.rank == .second ? 1 : 0].progress(of: ticket))

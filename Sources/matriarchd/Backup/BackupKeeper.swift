@@ -405,8 +405,7 @@ final class BackupKeeper {
             primaryState.attempt?.label = label
             primaryState.backupFailure = nil
         case .failure(let error):
-            Log.warning(
-                "the backup failed", [("type", attempt.due.kind.rawValue), ("error", "\(error)")])
+            Log.warning("the backup failed", [("type", attempt.due.kind.rawValue), ("error", "\(error)")])
             primaryState.planner.failed(attempt.due.kind, at: Self.now)
             (primaryState.attempt, primaryState.backupFailure) = (nil, "the last backup failed: \(error)")
             var progress = BackupProgress(.failed)

@@ -6,7 +6,7 @@ import Supervision
 
 /// Prepares a restore: has the primary archive its newest WAL, and says where the repository is. The command
 /// does the rest in its own process.
-final class RestoreHandler {
+final class RestoreHandler: PeerService {
     /// Each takes a thread and a connection on the primary.
     private static let mostAtOnce = 4
     /// How long a new primary has to archive what former primaries did not.
@@ -18,13 +18,10 @@ final class RestoreHandler {
         var refusal: String?
     }
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let limit = BackgroundJob.Limit(mostAtOnce)
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.restore) { [unowned self] _, reply in mark(reply) }
     }
 

@@ -6,7 +6,7 @@ import Supervision
 
 /// `backup verify`, and the scheduled restore test: finds a member that makes the test, and follows it. Also
 /// makes the tests that this member is asked for, one at a time.
-final class VerifyHandler {
+final class VerifyHandler: PeerService {
     private static let pollInterval = Duration.milliseconds(500)
     /// A member that leaves so many questions in a row unanswered is lost, and the next one is asked.
     private static let mostSilences = 8
@@ -25,9 +25,6 @@ final class VerifyHandler {
         var rank: RepositoryRank { text.hasPrefix(Self.secondMark) ? .second : .first }
     }
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let restorer: RestoreHandler
     private let clock: ClockWatch
     /// The running test, or the last one.
@@ -40,7 +37,8 @@ final class VerifyHandler {
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, restorer: RestoreHandler, clock: ClockWatch
     ) {
         self.clock = clock
-        (self.node, self.loop, self.peers, self.restorer) = (node, loop, peers, restorer)
+        self.restorer = restorer
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.verify) { [unowned self] ticket, reply in
             reply(work(on: ticket.text, ticket.rank))
         }

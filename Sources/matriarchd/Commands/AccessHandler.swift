@@ -6,21 +6,18 @@ import Postgres
 import Supervision
 
 /// `matriarch access`. All members try new rules before the leader is asked for them.
-final class AccessHandler {
+final class AccessHandler: PeerService {
     /// The time for a member's trial. Its peers wait a second longer.
     private static let trialTimeout = Duration.seconds(12)
     private static let questionTimeout = Duration.seconds(4)
 
     private typealias Trials = [(member: String, trial: AccessTrial)]
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     /// Any user may ask a question.
     private let limits = (questions: BackgroundJob.Limit(8), trials: BackgroundJob.Limit(8))
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.access) { [unowned self] in test($0, $1) }
     }
 

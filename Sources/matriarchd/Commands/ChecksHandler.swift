@@ -5,7 +5,7 @@ import Platform
 import Supervision
 
 /// `matriarch checks`: collects every check from the members themselves.
-final class ChecksHandler {
+final class ChecksHandler: PeerService {
     /// What a member does before it answers. The raw value travels in the question.
     private enum Depth: String {
         case known = "known"
@@ -14,16 +14,13 @@ final class ChecksHandler {
         case thorough = "thorough"
     }
 
-    private let node: any NodeView
-    private let peers: PeerQuestions
-    private let loop: EventLoop
     /// Until then a member that seems unreachable may only not have reported to this agent yet.
     private let startupEnd = Deadline.after(.seconds(2))
     /// Nil on a witness.
     var watch: ReadinessWatch?
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.checks) { [unowned self] in own(Depth(rawValue: $0) ?? .known, $1) }
     }
 

@@ -6,18 +6,15 @@ import Supervision
 
 /// Queries the members' Postgres for what commands need beyond the members' reports. Each member queries its
 /// own Postgres, on a short-lived thread.
-final class Inquiries {
+final class Inquiries: PeerService {
     /// The time for a query to Postgres. A question to a peer gets twice as long.
     private static let budget = Duration.seconds(1)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     /// Any user may run `config show`.
     private let limit = BackgroundJob.Limit(8)
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.settings) { [unowned self] _, reply in
             query({ try $0.memberSettings(within: Self.budget) }, reply)
         }

@@ -8,7 +8,7 @@ import Supervision
 
 /// Serves `matriarch sessions`: pages through the primary's backends, every proxy's clients, and the backends
 /// again. The command joins the pages, so the control thread never works on more than one.
-final class SessionsHandler {
+final class SessionsHandler: PeerService {
     /// What a member is asked for, followed by the place where the page begins.
     private enum Subject: String {
         case backends = "backends"
@@ -21,13 +21,11 @@ final class SessionsHandler {
     private static let proxyTime = Duration.seconds(2)
     private static let pageTime = Duration.seconds(4)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let finder: ClientFinder
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder) {
-        (self.node, self.loop, self.peers, finder) = (node, loop, peers, clients)
+        finder = clients
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.sessions) { [unowned self] question, reply in
             let words = question.split(separator: " ", maxSplits: 1).map(String.init)
             let place = words.dropFirst().first ?? ""

@@ -26,17 +26,15 @@ struct SettingsProposal: Codable {
 
 /// `matriarch config`: the settings that the whole cluster shares. All members try new values of Postgres'
 /// own before the leader is asked for them.
-final class SettingsHandler {
+final class SettingsHandler: PeerService {
     /// How long each member has for the test, including its Postgres.
     private static let timeout = Duration.seconds(8)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let inquiries: Inquiries
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, inquiries: Inquiries) {
-        (self.node, self.loop, self.peers, self.inquiries) = (node, loop, peers, inquiries)
+        self.inquiries = inquiries
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.trial) { [unowned self] in test($0, $1) }
     }
 

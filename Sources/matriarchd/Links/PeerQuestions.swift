@@ -184,3 +184,14 @@ final class PeerQuestions {
         for member in members { sender.send(envelope, to: .member(member)) }
     }
 }
+
+/// A helper of the agent that works together with its like on the other members.
+class PeerService {
+    let node: any NodeView
+    let loop: EventLoop
+    let peers: PeerQuestions
+
+    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        (self.node, self.loop, self.peers) = (node, loop, peers)
+    }
+}

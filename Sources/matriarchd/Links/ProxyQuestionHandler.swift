@@ -4,10 +4,7 @@ import Proxy
 import Supervision
 
 /// Answers the proxies' questions about the primary, or forwards them to the primary's agent.
-final class ProxyQuestionHandler {
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
+final class ProxyQuestionHandler: PeerService {
     private let writeProbe: WriteProbe
     private let clients: ClientFinder
     private let audit: CancelAudit
@@ -23,13 +20,11 @@ final class ProxyQuestionHandler {
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder,
         writeProbe: WriteProbe
     ) {
-        self.node = node
-        self.loop = loop
-        self.peers = peers
         self.clients = clients
         self.writeProbe = writeProbe
         audit = CancelAudit(finder: clients)
         barrier = ListenerBarrier(loop: loop, after: node.document?.currentLineage?.epoch ?? 0)
+        super.init(node: node, loop: loop, peers: peers)
         peers.serveOther = { [unowned self] text, reply in
             if let question = ProxyQuestion(text) { answer(question) { reply($0.text) } }
         }

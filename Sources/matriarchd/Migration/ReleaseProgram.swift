@@ -78,9 +78,7 @@ struct ReleaseProgram {
     private func loadState() throws -> DurableState {
         let directory = configuration.stateDirectory
         guard !configuration.stateSlots.isEmpty else {
-            throw StartError(
-                "there is no state in \(directory), so there is nothing to release"
-            )
+            throw StartError("there is no state in \(directory), so there is nothing to release")
         }
         var file = TwoSlotFile(directory: directory)
         guard case .loaded(let bytes, _, _) = try file.load() else {

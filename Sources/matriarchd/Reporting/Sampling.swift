@@ -33,8 +33,7 @@ final class Sampling: Sendable {
             poller: poller
         ) { [lastChecksumFailure] found in
             let now = BootClock.now()
-            var sample = CheckSample(
-                takenAt: now, machine: MachineChecks.look(at: directory))
+            var sample = CheckSample(takenAt: now, machine: MachineChecks.look(at: directory))
             if isData { sample.capacity = MachineChecks.capacity(of: directory) }
             var newest: PostgresStatistics?
             switch found {

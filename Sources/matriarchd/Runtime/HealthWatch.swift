@@ -68,10 +68,8 @@ final class HealthWatch {
     private func report(at now: Instant) -> HealthReport {
         let (session, isSessionExpected) = connection.thread.now
         let (disk, isDiskExpected) = storage.thread.now
-        connectionSilence.look(
-            passed: session.passedAt, isExpected: isSessionExpected, at: now)
-        storageSilence.look(
-            passed: disk.passedAt, isExpected: isDiskExpected, at: now)
+        connectionSilence.look(passed: session.passedAt, isExpected: isSessionExpected, at: now)
+        storageSilence.look(passed: disk.passedAt, isExpected: isDiskExpected, at: now)
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice,

@@ -10,7 +10,7 @@ import Supervision
 ///
 /// `@unchecked Sendable`: other threads only call the methods of `SessionMover`, which post their work to the
 /// loop.
-final class SessionOrders: @unchecked Sendable {
+final class SessionOrders: PeerService, @unchecked Sendable {
     /// The time that an answer gets beyond the timeout of its order.
     private static let margin = Duration.milliseconds(500)
     private static let surveyTime = Duration.seconds(15)
@@ -20,16 +20,13 @@ final class SessionOrders: @unchecked Sendable {
     /// Before that the proxies read the waiting TLS connections, which may carry cancels.
     private static let screeningTime = Duration.milliseconds(300)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     /// The members that have answered each order of this switchover. No client waits for a silent one twice.
     private var attentive: [MemberID]?
     /// What the last hold has left.
     private let held = Published(SessionTally())
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.keptSessions) { order, reply in
             let deadline = BootClock.now() + order.timeout + Self.margin / 2
             guard let call = ProxyCall(in: node.configuration.runtimeDirectory, on: loop, until: deadline)

@@ -21,12 +21,8 @@ struct PortCheck {
     }
 
     private func require(_ setting: String, _ port: Int) throws(StartError) {
-        let end = Deadline.after(PortCheck.timeout)
-        while let obstacle = configuration.obstacle(to: setting, port) {
-            guard obstacle.isInUse, !end.isPast else {
-                throw StartError("\(obstacle.text): \(obstacle.remedy)")
-            }
-            Deadline.pause(PortCheck.pollInterval)
-        }
+        let obstacle = { configuration.obstacle(to: setting, port) }
+        Deadline.poll(for: Self.timeout, every: Self.pollInterval) { obstacle()?.isInUse != true }
+        if let obstacle = obstacle() { throw StartError("\(obstacle.text): \(obstacle.remedy)") }
     }
 }

@@ -143,7 +143,7 @@ extension Service {
     private func checkPostgres(
         _ instance: PostgresInstance, _ settings: inout NodeSettings, isMember: Bool
     ) throws {
-        do throws(PreflightFailure) {
+        do throws(Failure) {
             try instance.finishMovingWAL()
             let major = try instance.preflight()
             settings.postgresMajor = major
@@ -159,7 +159,7 @@ extension Service {
     /// A member whose Postgres can't keep commits waiting votes and follows, but does not lead in a quorum
     /// mode. It is refused only if it would bootstrap a cluster in such a mode.
     private func checkDurability(_ instance: PostgresInstance, _ settings: inout NodeSettings, isMember: Bool)
-        throws(PreflightFailure)
+        throws(Failure)
     {
         do { try instance.checkWaitingCommits() } catch {
             let isNamed = settings.initial.mode == .quorum || settings.initial.mode == .quorumStrict

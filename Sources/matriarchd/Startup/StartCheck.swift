@@ -61,7 +61,7 @@ extension Configuration {
     func startProblems() -> [String] {
         let isRoot = geteuid() == 0
         var problems: [String] = []
-        do throws(PreflightFailure) {
+        do throws(Failure) {
             // A witness runs no Postgres.
             if nodeKind == .data {
                 if isRoot {

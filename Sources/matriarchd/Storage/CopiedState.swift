@@ -28,8 +28,7 @@ struct CopiedState {
         guard case .loaded(let bytes, _, _) = try file.load() else {
             return CopiedState(path: path, state: nil, lock: lock)
         }
-        return CopiedState(
-            path: path, state: JSON.read(DurableState.self, from: bytes), lock: lock)
+        return CopiedState(path: path, state: JSON.read(DurableState.self, from: bytes), lock: lock)
     }
 
     var document: ClusterDocument? { state?.hard.committed?.document }

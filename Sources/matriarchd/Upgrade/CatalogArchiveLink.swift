@@ -6,27 +6,20 @@ import Postgres
 /// Carries the files of a major upgrade from the primary to a standby, piece by piece, over the agents' link.
 ///
 /// `@unchecked Sendable`: other threads only call `fetch`, which posts its work to the loop.
-final class CatalogArchiveLink: @unchecked Sendable {
+final class CatalogArchiveLink: PeerService, @unchecked Sendable {
     private static let pieceTimeout = Duration.seconds(3)
     /// A piece is asked for so often before its member counts as lost.
     private static let attempts = 4
-
-    private struct Failure: Error, CustomStringConvertible {
-        let description: String
-    }
 
     struct Answer: Codable, Sendable {
         var bytes: Data?
         var error: String?
     }
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     private let limit = BackgroundJob.Limit(64)
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.upgradeFile) { [unowned self] in read($0, $1) }
     }
 
@@ -35,9 +28,9 @@ final class CatalogArchiveLink: @unchecked Sendable {
         for _ in 0..<Self.attempts {
             guard let answer = try ask(member, piece) else { continue }
             if let bytes = answer.bytes { return Array(bytes) }
-            throw Failure(description: "\(member) does not send the upgrade's files: \(answer.error ?? "")")
+            throw Failure("\(member) does not send the upgrade's files: \(answer.error ?? "")")
         }
-        throw Failure(description: "\(member) does not answer the request for the upgrade's files")
+        throw Failure("\(member) does not answer the request for the upgrade's files")
     }
 
     private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) throws -> Answer? {

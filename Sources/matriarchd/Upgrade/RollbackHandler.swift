@@ -6,15 +6,11 @@ import Supervision
 
 /// `upgrade rollback`: the reserve tries the cluster's present settings and access rules with the old version
 /// before the leader is asked to stop anything. It may have been down when they were set.
-final class RollbackHandler {
+final class RollbackHandler: PeerService {
     private static let trialTimeout = Duration.seconds(12)
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
-
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.rollback) { [unowned self] _, reply in test(reply) }
     }
 

@@ -7,7 +7,7 @@ import Supervision
 
 /// `upgrade`: has every member with Postgres make its check and gathers the results, or hands the request to
 /// the node. Also makes the checks that this member is asked for, one at a time.
-final class UpgradeHandler {
+final class UpgradeHandler: PeerService {
     private static let pollInterval = Duration.milliseconds(500)
     /// A member that leaves so many questions in a row unanswered is lost.
     private static let mostSilences = 8
@@ -25,17 +25,14 @@ final class UpgradeHandler {
         var report: UpgradeReport?
     }
 
-    private let node: any NodeView
-    private let loop: EventLoop
-    private let peers: PeerQuestions
     let catalogArchives: CatalogArchiveLink
     private let limit = BackgroundJob.Limit(1)
     /// The newest last. Two commands at once must each find their own.
     private var results: [(request: Request, report: UpgradeReport)] = []
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
-        (self.node, self.loop, self.peers) = (node, loop, peers)
+    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         catalogArchives = CatalogArchiveLink(node: node, loop: loop, peers: peers)
+        super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.upgradeCheck) { [unowned self] request, reply in reply(work(on: request)) }
         removeLeftovers()
     }
@@ -56,8 +53,7 @@ final class UpgradeHandler {
         guard call.arguments[.dryRun] != nil else {
             // The command line asks for the plan, and then again with `yes`.
             let isPlan = call.arguments[.yes] == nil
-            return call.submit(
-                .upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
+            return call.submit(.upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
         if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
         guard let primary = node.openPrimary else {

@@ -78,7 +78,8 @@ extension RealPostgres {
                 let probe = try Sockets.connectBlocking(to: address, timeout: Arena.timeout)
                 defer { close(probe) }
                 _ = try Sockets.write(probe, [0, 0, 0, 8, 4, 210, 22, 47])
-                #expect(Sockets.take(from: probe) == Array("S".utf8))
+                var answer: UInt8 = 0
+#expect(recv(probe, &answer, 1, 0) == 1 && answer == UInt8(ascii: "S"))
                 let plan = try home.order("switchover", "--dry-run").output
                 #expect(plan.contains("(3: the proxy only passes it through"), "\(plan)")
                 try stage.switchOver()

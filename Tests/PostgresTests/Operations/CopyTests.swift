@@ -256,7 +256,7 @@ import Testing
                 try a.postgres.preflight()
                 try Files.replaceDurably(a.postgres.data("PG_VERSION"), Array("13\n".utf8))
                 #expect(a.report.unusable?.contains("made by Postgres 13") == true)
-                #expect(throws: PreflightFailure.self) { try a.postgres.preflight() }
+                #expect(throws: Failure.self) { try a.postgres.preflight() }
                 let start = a.attempt(.startStandby(a.configuration(asPrimary: false)))
                 #expect(start.reason?.contains("made by Postgres 13") == true)
                 try Files.removeDurably(a.postgres.data("PG_VERSION"))

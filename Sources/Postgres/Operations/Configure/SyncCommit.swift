@@ -165,16 +165,14 @@ struct SyncCommit {
     private func isSeenWaiting(_ probe: Connection, _ watcher: Connection, until limit: Deadline) throws
         -> Bool
     {
-        while !limit.isPast {
+        try Wait.run(limit.remaining, every: Self.pollInterval) { _ -> Bool? in
             let row = try watcher.query(
                 "select coalesce(wait_event, ''), state from pg_stat_activity where pid = $1",
                 [String(probe.backend)], until: context.deadline
             ).first
             guard let row, row[1] == "active" else { return false }
-            if row[0] == "SyncRep" { return true }
-            Deadline.pause(Self.pollInterval)
-        }
-        return false
+            return row[0] == "SyncRep" ? true : nil
+        } ?? false
     }
 
     private func openProbe() throws(PostgresError) -> Connection {

@@ -31,8 +31,7 @@ struct SlotSettings {
                     "select slot_name from pg_replication_slots where slot_type = 'physical'",
                     until: context.deadline
                 )
-                return Self.awaited(
-                    requested, present: present.firstColumn, standbys: standbys)
+                return Self.awaited(requested, present: present.firstColumn, standbys: standbys)
             }
             if let (requested, value) = change, standbys != nil {
                 context.note(

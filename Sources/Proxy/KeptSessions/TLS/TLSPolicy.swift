@@ -8,12 +8,12 @@ struct TLSPolicy {
     let keys: ServerKeys
     private let passed: [AddressRange]
 
-    init(_ text: String) throws(UnusableFile) {
+    init(_ text: String) throws(Failure) {
         let ranges = text.split(separator: "\n").filter { $0.hasPrefix("pass ") }
             .map { AddressRange($0.dropFirst(5)) }
-        guard !ranges.contains(nil) else { throw UnusableFile("a line names no network") }
+        guard !ranges.contains(nil) else { throw Failure("a line names no network") }
         guard let keys = ServerKeys(text) else {
-            throw UnusableFile("\(MessageCode.library) can't be loaded")
+            throw Failure("\(MessageCode.library) can't be loaded")
         }
         (self.keys, passed) = (keys, ranges.compactMap(\.self))
     }
