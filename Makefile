@@ -6,7 +6,7 @@ TIERS := /usr/bin/python3 -B scripts/tiers
 SEEDS ?= 1..1000
 AGAINST ?= $(shell cd scripts/tiers && /usr/bin/python3 -B -c 'import plan; print(plan.RELEASE)')
 
-.PHONY: help deps postgres build demo-programs deb rpm reproducible demo demo-regions check test test-long lint simulate \
+.PHONY: help deps postgres build demo-programs deb rpm reproducible demo demo-regions check test test-long test-release lint simulate \
 	nemesis soak jepsen fuzz sanitize versions same mutants bench compare docs clean
 
 help:                ## this list
@@ -53,8 +53,11 @@ check: postgres      ## lint and the suites that need no cluster; ONLY=word narr
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
 	@$(TIERS) test --only '$(ONLY)'
 
-test-long: postgres  ## all other tests; PART=clusters, clients, sessions, sites, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
+test-long: postgres  ## the gate of an hour: all other cluster tests, once; or a part of test-release, PART=clusters, clients, sessions, sites, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, crowd, versions, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
+
+test-release: postgres ## before a release: all parts, on all versions of PostgreSQL; three hours
+	@$(TIERS) test-release --part '$(PART)' --only '$(ONLY)'
 
 lint:                ## formatting, as .swift-format says, of the files that have changed since it last passed
 	@scripts/lint
@@ -96,6 +99,7 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idle cost beside the last release, or AGAINST=COMMIT
 	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
+	$(if $(PART),,@$(TIERS) test-long --part figures)
 
 compare: build       ## the same faults for Matriarch and its peers, as root; an hour, or a part: ONLY=repmgr FAULT=boot LOAD=idle
 	@scripts/dependencies compare

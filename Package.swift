@@ -3,7 +3,14 @@
 // Config, Simulator) may name anything below it. See docs/internals/architecture.md.
 import PackageDescription
 
+/// Debug information costs a good part of the tests' build. MATRIARCH_DEBUG=1 asks for it.
+let isDebugged = ["MATRIARCH_DEBUG", "MATRIARCH_SANITIZE", "MATRIARCH_FUZZ"].contains {
+    Context.environment[$0] != nil
+}
+let isDemo = Context.environment["MATRIARCH_DEMO"] != nil
+
 let strict: [SwiftSetting] = [
+    .unsafeFlags(isDebugged ? [] : ["-Xfrontend", "-gnone"]),
     .swiftLanguageMode(.v6),
     .treatAllWarnings(as: .error),
     .enableUpcomingFeature("ExistentialAny"),
@@ -11,12 +18,15 @@ let strict: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
 ]
 
-/// For code that mostly waits for processes, sockets and disks. Specializing and inlining the standard
-/// library's generics there would take two thirds of its build (docs/decisions/0017-what-is-optimized.md).
-let waiting =
+/// For the demo. Specializing and inlining the standard library's generics would take two
+/// thirds of its build (docs/decisions/0017-what-is-optimized.md).
+let quickToBuild =
     strict + [
         .unsafeFlags(["-Osize", "-Xfrontend", "-disable-sil-perf-optzns"], .when(configuration: .release))
     ]
+
+/// For code that mostly waits for processes, sockets and disks.
+let waiting = isDemo ? quickToBuild : strict
 
 /// A Swift library target whose name is its folder.
 func library(
@@ -27,9 +37,15 @@ func library(
 
 let isFuzzing = Context.environment["MATRIARCH_FUZZ"] != nil
 
-/// For what simulations spend their time in, tests of it too. The fuzzer is spared the minutes of building
-/// so.
-let fast = strict + (isFuzzing ? [] : [.unsafeFlags(["-O"], .when(configuration: .debug))])
+/// For what the tests spend their time in. The fuzzer is spared the minutes of building so.
+let fast =
+    strict
+    + (isFuzzing
+        ? []
+        : [
+            .unsafeFlags(
+                ["-O", "-whole-module-optimization", "-num-threads", "2"], .when(configuration: .debug))
+        ])
 
 /// A program; `matriarchd` lives in Sources/matriarchd.
 func program(
@@ -49,7 +65,9 @@ func toolProgram(_ name: String, _ dependencies: [Target.Dependency]) -> Target 
 
 /// The tests of one library, with their scripts and snapshots beside them (read by path, not bundled).
 func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
-    .testTarget(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: strict)
+    .testTarget(
+        name: name, dependencies: dependencies, exclude: exclude, swiftSettings: strict,
+        linkerSettings: name == "TestSupport" && !isDebugged ? [.unsafeFlags(["-use-ld=lld"])] : [])
 }
 
 /// The guard as a fully static program. The runtimes of the sanitizers need the dynamic loader: run those
@@ -82,7 +100,7 @@ let package = Package(
         library("Config", ["Consensus"], settings: strict),
 
         // ── touches the world ──
-        library("Platform", ["CLinux", "CSystemd", "Units"], settings: strict),
+        library("Platform", ["CLinux", "CSystemd", "Units"], settings: fast),
         library("Issuing", ["COpenSSL"]),
         library("Postgres", ["CPostgres", "Config", "Issuing", "Platform", "Consensus", "Supervision"]),
         library("Migration", ["Config", "Issuing", "Platform", "Postgres", "Consensus", "Supervision"]),
@@ -190,25 +208,16 @@ let package = Package(
             exclude: ["Recorded"]),
         tests("ImportingTests", ["Importing", "Config", "TestSupport"], exclude: ["Samples"]),
         tests("NemesisTests", ["Nemesis"]),
-        tests("TidyTests", ["TestSupport"]),
+        .testTarget(name: "TidyTests", dependencies: ["TestSupport"], swiftSettings: fast),
     ],
     cLanguageStandard: .gnu11
 )
 
 // `swift build` takes one product or all. For the demo all are built at once, but for those that it never
 // runs.
-if Context.environment["MATRIARCH_DEMO"] != nil {
+if isDemo {
     let unused = ["Simulator", "matriarch-simulate", "Nemesis", "matriarch-nemesis"]
     package.targets.removeAll { $0.isTest || unused.contains($0.name) }
-}
-
-// `make same` builds only the deciding code, the simulator and the scripts.
-if Context.environment["MATRIARCH_SAME"] != nil {
-    let used = [
-        "Consensus", "Supervision", "Simulator", "matriarch-simulate", "Platform", "CLinux", "CSystemd",
-        "Units", "Lab", "CLab", "CPostgres", "TestSupport", "SupervisionTests",
-    ]
-    package.targets.removeAll { !used.contains($0.name) }
 }
 
 // Building all tests costs minutes: MATRIARCH_SUITES=PostgresTests,ClusterTests leaves the others out.

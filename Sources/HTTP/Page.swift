@@ -167,7 +167,7 @@ struct Page {
 
     /// In seconds. Only the primary knows it to the moment: of another's lease it is what was last heard.
     private var leaseLeft: Double? {
-        if report.leaseUntil > now { return Double(report.leaseUntil - now) / 1e9 }
+        if report.leaseUntil > now { return (report.leaseUntil - now) / .seconds(1) }
         guard isValid, status.primary != status.node else { return nil }
         return status.leaseLeftMilliseconds.map { Double($0) / 1000 }
     }

@@ -232,6 +232,6 @@ struct OptionTests {
         (["--colour", "red"], "--colour: unknown option"),
     ])
     func wrongOptionsAreNamed(arguments: [String], message: String) {
-        #expect(throws: Failure(message)) { try ProxyOptions.parse(arguments) }
+        #expect(throws: ProxyOptions.UsageError(description: message)) { try ProxyOptions.parse(arguments) }
     }
 }

@@ -1,7 +1,7 @@
 public import Testing
 
 /// A test runs in the tier of its target, unless a tag of its own or of its suite moves it
-/// (scripts/tiers/plan.py). `PART` names a part of `make test-long`.
+/// (scripts/tiers/plan.py). `PART` names a part of the long tiers.
 extension Tag {
     /// `PART=clusters`, and on the oldest and the newest PostgreSQL.
     @Tag public static var slow: Self

@@ -1,6 +1,7 @@
-"""Runs a tier of tests, or one part of the long tier. `make check`, `make test` and `make test-long` call this."""
+"""Runs a tier of tests, or one part of the long tier. The Makefile calls this."""
 
 import argparse
+import os
 import re
 import shutil
 import signal
@@ -9,7 +10,9 @@ from dataclasses import replace
 
 import plan
 from declared import described
-from job import LOGS
+from job import LOGS, ROOT
+from ledger import Ledger, fingerprint
+from reaper import go_on_under_a_reaper
 from report import conclude
 from schedule import Schedule
 from stage import Stage
@@ -23,7 +26,9 @@ def with_prerequisites(stages: list[Stage]) -> list[Stage]:
     for stage in reversed(plan.SETUP):
         if stage.name in needed:
             needed |= set(stage.after)
-    return [stage for stage in plan.SETUP if stage.name in needed] + stages
+    return [
+        replace(stage, is_setup=True) for stage in plan.SETUP if stage.name in needed
+    ] + stages
 
 
 def narrowed(stages: list[Stage], word: str) -> list[Stage]:
@@ -40,13 +45,17 @@ def narrowed(stages: list[Stage], word: str) -> list[Stage]:
 
 def faults_of_plan(names: list[str]) -> list[str]:
     """Each test belongs to a tier, and each pattern of the plan finds a test."""
-    stages = plan.TEST + [stage for part in plan.LONG.values() for stage in part]
-    placed = {name for stage in stages for name in stage.select(names)}
+    stages = plan.TEST + [stage for part in plan.parts(0).values() for stage in part]
+    left_out = [stage for part in plan.BEYOND_THE_GATE for stage in plan.parts(0)[part]]
+    placed, gated = (
+        {name for stage in some for name in stage.select(names)}
+        for some in (stages, plan.TEST + plan.gate(0) + left_out)
+    )
     patterns = {pattern for stage in stages for pattern in stage.tests + stage.without}
     return [
         f"{name} is in no tier: give it a stage in scripts/tiers/plan.py"
         for name in names
-        if name not in placed
+        if name not in placed & gated
     ] + [
         f"scripts/tiers/plan.py names {pattern}, and there is no such test"
         for pattern in sorted(patterns)
@@ -54,49 +63,79 @@ def faults_of_plan(names: list[str]) -> list[str]:
     ]
 
 
-def chosen_stages(tier: str, parts: list[str]) -> list[Stage]:
-    if tier != "test-long":
-        return plan.CHECK if tier == "check" else plan.TEST
-    for part in parts:
-        if part not in plan.LONG:
+def long_stages(tier: str, wanted: list[str], seed: int) -> list[Stage]:
+    parts = plan.parts(seed)
+    for part in wanted:
+        if part not in parts:
             print(
-                f"there is no part '{part}'; the parts are {', '.join(plan.LONG)}",
+                f"there is no part '{part}'; the parts are {', '.join(parts)}",
                 file=sys.stderr,
             )
             sys.exit(USAGE_EXIT)
-    stages = [
-        stage
-        for part, stages in plan.LONG.items()
-        if not parts or part in parts
-        for stage in stages
-    ]
-    if any(str(plan.SEED) in stage.command for stage in stages):
+    if tier == "test-long" and not wanted:
+        return plan.gate(seed)
+    wanted = wanted or [part for part in parts if part != "figures"]
+    return [stage for part in parts if part in wanted for stage in parts[part]]
+
+
+def open_ledger(*command: str) -> Ledger:
+    """Each command has its own, so that a look at one test does not lose the place of a whole run."""
+    name = re.sub(r"\W+", "-", " ".join(command).strip())
+    seed = os.environ.get("SEED", "")
+    if seed and not seed.isdecimal():
+        print(f"SEED is '{seed}'; it must be a whole number", file=sys.stderr)
+        sys.exit(USAGE_EXIT)
+    ledger = Ledger(
+        LOGS.with_name("test-runs") / f"{name}.json",
+        fingerprint(),
+        int(seed) if seed else None,
+    )
+    print(
+        f"SEED={ledger.seed} draws the versions of PostgreSQL and the faults; give it to repeat them"
+    )
+    if ledger.resumed:
         print(
-            f"the seeds begin at {plan.SEED}; `make test-long PART=seeds SEED={plan.SEED}` repeats them"
+            f"resuming after {len(ledger.resumed)} jobs; to begin anew, remove {ledger.path}"
         )
-    return stages
+    return ledger
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/tiers", description=__doc__)
-    parser.add_argument("tier", choices=["check", "test", "test-long"])
+    parser.add_argument("tier", choices=["check", "test", "test-long", "test-release"])
     parser.add_argument(
         "--only", default="", help="only stages and tests with this word in their names"
     )
     parser.add_argument(
         "--part",
         default="",
-        help=f"of test-long, divided by commas: {', '.join(plan.LONG)}",
+        help=f"of test-long, divided by commas: {', '.join(plan.parts(0))}",
     )
     asked = parser.parse_args()
-    stages = narrowed(
-        chosen_stages(asked.tier, asked.part.replace(",", " ").split()), asked.only
-    )
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
-    shutil.rmtree(LOGS, ignore_errors=True)
-    LOGS.mkdir(parents=True)
-    schedule = Schedule(with_prerequisites(stages), asked.only)
+    go_on_under_a_reaper()
+    ledger = None
+    if asked.tier in ("check", "test"):
+        os.environ.setdefault("MATRIARCH_BIN", str(ROOT / ".build/tested"))
+        stages = plan.CHECK if asked.tier == "check" else plan.TEST
+    else:
+        os.environ.setdefault("MATRIARCH_BIN", str(ROOT / ".build/shipped/release"))
+        ledger = open_ledger(asked.tier, asked.part, asked.only)
+        stages = long_stages(
+            asked.tier, asked.part.replace(",", " ").split(), ledger.seed
+        )
+    stages = narrowed(stages, asked.only)
+    if not os.environ["MATRIARCH_BIN"].endswith(".build/shipped/release"):
+        stages = [
+            replace(
+                stage,
+                after=tuple(name for name in stage.after if name != "build programs"),
+            )
+            for stage in stages
+        ]
+    if not ledger or not (ledger.passed or ledger.failed):
+        shutil.rmtree(LOGS, ignore_errors=True)
+    LOGS.mkdir(parents=True, exist_ok=True)
+    schedule = Schedule(with_prerequisites(stages), asked.only, ledger)
     try:
         schedule.run()
     except KeyboardInterrupt:
@@ -107,7 +146,8 @@ def main() -> int:
         if any(job.tests for job in schedule.finished)
         else []
     )
-    if asked.only and not any(job.stage in stages for job in schedule.finished):
+    has_run = any(job.stage in stages for job in schedule.finished)
+    if asked.only and not has_run and not (ledger and ledger.resumed):
         faults.append(
             f"no test or stage of `make {asked.tier}` with '{asked.only}' in its name has run"
         )

@@ -13,7 +13,7 @@ from pathlib import Path
 from stage import COMPUTES, Stage
 
 ROOT = Path(__file__).resolve().parents[2]
-LOGS = ROOT / ".build/test-logs"
+LOGS = Path(os.environ.get("TEST_LOGS") or ROOT / ".build/test-logs")
 BUNDLE = [
     str(ROOT / ".build/debug/matriarchPackageTests.xctest"),
     "--testing-library",
@@ -58,16 +58,24 @@ class Job:
     name: str
     tests: list[str] = field(default_factory=list)
     filters: list[str] = field(default_factory=list)
+    major: int = 0
+    is_repetition: bool = False
     began: float = 0.0
     ended: float = 0.0
     seconds_by_test: dict[str, float] = field(default_factory=dict)
     # By test or stage: what it needs, and how to get that.
     skipped: dict[str, str] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
+    failed_tests: set[str] = field(default_factory=set)
     process: subprocess.Popen[bytes] | None = None
 
     def __post_init__(self) -> None:
         self.log = LOGS / (re.sub(r"[^\w.]+", "-", self.name).strip("-.") + ".log")
+
+    @property
+    def subject(self) -> str:
+        """What takes about the same time on each version of PostgreSQL."""
+        return re.sub(r" on \d+", "", self.name)
 
     def start(self) -> None:
         # An open file without a name: the job has another /tmp, and perhaps another user.
@@ -78,7 +86,9 @@ class Job:
             self.process = subprocess.Popen(
                 self._words(),
                 cwd=ROOT,
-                env=os.environ | self.stage.variables,
+                env=os.environ
+                | self.stage.variables
+                | ({"PG_MAJOR": str(self.major)} if self.major else {}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
@@ -122,23 +132,12 @@ class Job:
             if time.monotonic() - self.began < self.stage.timeout * 60:
                 return False
             self.failures.append(f"it still ran after {self.stage.timeout} minutes")
-            self.stop()
+            stop([self])
         self.ended = time.monotonic()
         self._read_events()
         if self.process.returncode != 0:
             self._note_exit(self.process.returncode)
         return True
-
-    def stop(self) -> None:
-        """SIGTERM lets a laboratory clear up; SIGKILL follows after a minute."""
-        for number in (signal.SIGTERM, signal.SIGKILL):
-            if self.process is None or self.process.poll() is not None:
-                return
-            os.killpg(self.process.pid, number)
-            try:
-                self.process.wait(timeout=60)
-            except subprocess.TimeoutExpired:
-                continue
 
     def _note_exit(self, code: int) -> None:
         lines = self.log.read_text(errors="replace").splitlines()
@@ -173,6 +172,7 @@ class Job:
             elif event["kind"] == "testSkipped" and test in self.tests:
                 self.skipped[test] = words.rpartition("skipped: ")[2].strip('"')
             elif event["kind"] == "issueRecorded" and not event["issue"]["isKnown"]:
+                self.failed_tests.add(test)
                 place = event["issue"].get("sourceLocation", {})
                 self.failures.append(
                     f"{test} at {place.get('fileID')}:{place.get('line')}\n{words}"
@@ -182,6 +182,7 @@ class Job:
             for test in self.tests
             if test not in self.seconds_by_test | self.skipped
         ]
+        self.failed_tests.update(missing)
         if missing:
             lines = self.log.read_text(errors="replace").splitlines()[-TAIL_LINES:]
             self.failures.append(
@@ -189,3 +190,17 @@ class Job:
                     [f"no result of {len(missing)} tests, first {missing[0]}", *lines]
                 )
             )
+
+
+def stop(jobs: list[Job]) -> None:
+    """SIGTERM lets a laboratory clear up; SIGKILL follows after a minute."""
+    running = [
+        job.process for job in jobs if job.process and job.process.poll() is None
+    ]
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        for process in running:
+            os.killpg(process.pid, number)
+        end = time.monotonic() + 60
+        while running and time.monotonic() < end:
+            time.sleep(0.1)
+            running = [process for process in running if process.poll() is None]

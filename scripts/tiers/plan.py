@@ -4,8 +4,6 @@ Patterns are searched in a test's name and tags. A new test joins the tier of it
 Stages and patterns stand in the order in which they start: the slowest first.
 """
 
-import os
-import random
 from dataclasses import replace
 
 from declared import tagged
@@ -14,30 +12,21 @@ from stage import COMPUTES, Split, Stage
 
 # The last release, with which this code must run in one cluster.
 RELEASE = "003b41b6"
-# Release 0.3, whose agents know neither proxy members nor kept sessions.
-OLDER = "485e954"
-# Release 0.2, whose agents know neither TLS nor rotations.
-OLDEST = "413b857"
-# Fresh for each run of the long tier, and printed.
-SEED = int(os.environ.get("SEED") or random.randrange(1_000, 1_000_000_000))
 OTHER_MAJORS = (14, 16, 17, 18)
-
-# A build that nobody debugs is faster without debug information.
-LEAN = " -debug-info-format none" if os.environ.get("CI") else ""
 
 SETUP = [
     # An optimised build keeps one core busy; the build of the tests gets what is left.
     Stage(
         "build programs",
         "scripts/build",
-        minutes=30,
-        note="compiles the programs as they are shipped; 3 to 7 minutes at first",
+        minutes=60,
+        note="compiles the programs as they are shipped; 7 to 15 minutes at first",
     ),
     Stage(
         "build tests",
-        "swift build --build-tests" + LEAN,
+        "scripts/build-tests",
         share=COMPUTES,
-        note="compiles the tests with what time is left; 8 minutes at first",
+        note="compiles the tests and their programs; 5 to 10 minutes at first",
     ),
     Stage(
         "tools",
@@ -58,7 +47,7 @@ SETUP = [
     ),
     Stage(
         "fetch minors",
-        "scripts/postgres-minors",
+        "scripts/postgres-minors && scripts/postgres 14.15",
         after=("tools",),
         share=1,
         optional=True,
@@ -97,7 +86,7 @@ SETUP = [
     ),
     Stage(
         "build release",
-        " && ".join(f"scripts/build-release {one}" for one in (RELEASE, OLDER, OLDEST)),
+        f"scripts/build-release {RELEASE}",
         minutes=40,
     ),
 ]
@@ -124,6 +113,7 @@ WITHOUT_CLUSTER = [
         share=COMPUTES,
         note="checks the format of changed files; 2 minutes at first",
     ),
+    Stage("runner", "/usr/bin/python3 -B Tests/Runner/runs.py", share=1),
     Stage(
         "targets",
         tests=WAITING,
@@ -158,12 +148,10 @@ WITHOUT_CLUSTER = [
     ),
 ]
 
-# Runs the programs that are built with the tests: a change costs one build, and that is not optimised.
 CHECK = [
     replace(
         stage,
         without=(*stage.without, *tagged("sweep"), "^PostgresTests", "^FuzzTests"),
-        variables={"MATRIARCH_BIN": str(ROOT / ".build/debug")},
     )
     for stage in WITHOUT_CLUSTER
 ]
@@ -179,7 +167,7 @@ def nemesis(
     history = f".build/test-logs/nemesis-{seed}.jsonl"
     return Stage(
         name,
-        f".build/release/matriarch-nemesis --minutes {minutes} --seed {seed} --history {history} {flags}",
+        f'"$MATRIARCH_BIN/matriarch-nemesis" --minutes {minutes} --seed {seed} --history {history} {flags}',
         after=after,
         share=3,
         isolated=True,
@@ -190,7 +178,9 @@ def nemesis(
 
 
 def simulator(name: str, first: int, count: int) -> Stage:
-    command = f".build/release/matriarch-simulate --seeds {first}..{first + count - 1}"
+    command = (
+        f'"$MATRIARCH_BIN/matriarch-simulate" --seeds {first}..{first + count - 1}'
+    )
     return Stage(
         name,
         command,
@@ -275,7 +265,7 @@ ansible = replace(
 
 TEST = [
     # The same strikes each time, so that a red run can be repeated.
-    nemesis("nemesis", minutes=1, seed=1, after=("build programs", "tools")),
+    nemesis("nemesis", minutes=1, seed=1),
     replace(
         package,
         name="install",
@@ -291,179 +281,245 @@ TEST = [
     ),
     clusters,
     on_major(18, story),
-    *(
-        replace(stage, after=ALL_BUILT) if stage.tests else stage
-        for stage in WITHOUT_CLUSTER
-    ),
+    *WITHOUT_CLUSTER,
     simulator("simulator seeds", first=1, count=40),
 ]
 
 
-def whole_major(major: int) -> list[Stage]:
+def single_servers(major: int) -> Stage:
     without = tagged("figures") + (tagged("from15") if major < 15 else ())
-    postgres = Stage(
-        "Postgres", tests=ON_POSTGRES, without=without, after=ALL_BUILT, share=1
+    return on_major(
+        major,
+        Stage("Postgres", tests=ON_POSTGRES, without=without, after=ALL_BUILT, share=1),
     )
-    return [on_major(major, stage) for stage in (slow_clusters, clusters, postgres)]
 
 
-LONG = {
-    "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
-    "ansible": [ansible],
-    "debian13": [
-        replace(
-            package,
-            name="package on 13",
-            tests=("^PackageTests.(Installation|Administration)",),
-            # conda-forge's 18.6 refuses the column option pg_attver of Debian's 17.12.
-            # The major upgrade on 13 is that of the stage "from 12 to 13".
-            without=("/majorUpgrade",),
-            after=(*ALL_BUILT, "Debian 13 image", "rpm"),
-            variables={"DEBIAN_RELEASE": "13"},
-        ),
-        replace(
-            ansible,
-            name="ansible on 13",
-            after=(*ALL_BUILT, "Debian 13 image", "Ansible"),
-            variables={"DEBIAN_RELEASE": "13"},
-        ),
-        replace(
-            package,
-            name="from 12 to 13",
-            tests=tagged("debianUpgrade"),
-            without=(),
-            after=(*package.after, "Debian upgrades"),
-            minutes=30,
-        ),
-    ],
-    # An emulated machine has no processor time to spare.
-    "watchdog": [
-        Stage(
-            "watchdog", tests=tagged("watchdog"), after=(*ALL_BUILT, "QEMU"), alone=True
-        )
-    ],
-    "clusters": [
-        regions,
-        slow_clusters,
-        Stage(
-            "minor versions",
-            tests=tagged("minorVersions"),
-            after=(*ALL_BUILT, "fetch minors"),
-        ),
-        Stage(
-            "slow on Postgres", tests=tagged("slowOnPostgres"), after=ALL_BUILT, share=1
-        ),
-    ],
-    "clients": [
-        Stage(
-            "clients",
-            tests=tagged("clients"),
-            after=(*ALL_BUILT, "vip-manager", "drivers"),
-        )
-    ],
-    "sessions": [
-        Stage(
-            "sessions",
-            tests=tagged("sessions"),
-            after=(*ALL_BUILT, "drivers", "fetch 18"),
-        ),
-        nemesis("keeping nemesis", minutes=3, seed=SEED + 3, flags="--keep-sessions"),
-        *(
-            on_major(major, Stage("state", tests=("SessionState",), after=ALL_BUILT))
-            for major in (14, 18)
-        ),
-    ],
-    "sites": [
-        Stage(
-            "sites",
-            tests=tagged("sites"),
-            after=(*ALL_BUILT, "rivals", "seaweedfs", "fetch 18"),
-            share=3,
-        ),
-        *(
-            on_major(
-                major, Stage("standby cluster", tests=("/secondSite",), after=ALL_BUILT)
+def whole_major(major: int) -> list[Stage]:
+    return [
+        on_major(major, slow_clusters),
+        on_major(major, clusters),
+        single_servers(major),
+    ]
+
+
+def operated_nemesis(minutes: int, seed: int) -> Stage:
+    return nemesis(
+        "operated nemesis",
+        minutes,
+        seed + 2,
+        "--operator",
+        after=(*ALL_BUILT, "fetch minors", "fetch 18"),
+    )
+
+
+def parts(seed: int) -> dict[str, list[Stage]]:
+    """What `PART` names. `make test-release` runs all but the figures, which are `make bench`'s."""
+    return {
+        "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
+        "ansible": [ansible],
+        "debian13": [
+            replace(
+                package,
+                name="package on 13",
+                tests=("^PackageTests.(Installation|Administration)",),
+                # conda-forge's 18.6 refuses the column option pg_attver of Debian's 17.12.
+                # The major upgrade on 13 is that of the stage "from 12 to 13".
+                without=("/majorUpgrade",),
+                after=(*ALL_BUILT, "Debian 13 image", "rpm"),
+                variables={"DEBIAN_RELEASE": "13"},
+            ),
+            replace(
+                ansible,
+                name="ansible on 13",
+                after=(*ALL_BUILT, "Debian 13 image", "Ansible"),
+                variables={"DEBIAN_RELEASE": "13"},
+            ),
+            replace(
+                package,
+                name="from 12 to 13",
+                tests=tagged("debianUpgrade"),
+                without=(),
+                after=(*package.after, "Debian upgrades"),
+                minutes=30,
+            ),
+        ],
+        # An emulated machine has no processor time to spare.
+        "watchdog": [
+            Stage(
+                "watchdog",
+                tests=tagged("watchdog"),
+                after=(*ALL_BUILT, "QEMU"),
+                alone=True,
             )
+        ],
+        "clusters": [
+            regions,
+            slow_clusters,
+            Stage(
+                "minor versions",
+                tests=tagged("minorVersions"),
+                after=(*ALL_BUILT, "fetch minors", "fetch 14", "fetch 18"),
+            ),
+            Stage(
+                "slow on Postgres",
+                tests=tagged("slowOnPostgres"),
+                after=ALL_BUILT,
+                share=1,
+            ),
+        ],
+        "clients": [
+            Stage(
+                "clients",
+                tests=tagged("clients"),
+                after=(*ALL_BUILT, "vip-manager", "drivers"),
+            )
+        ],
+        "sessions": [
+            Stage(
+                "sessions",
+                tests=tagged("sessions"),
+                after=(*ALL_BUILT, "drivers", "fetch 18"),
+            ),
+            nemesis(
+                "keeping nemesis", minutes=3, seed=seed + 3, flags="--keep-sessions"
+            ),
+            *(
+                on_major(
+                    major, Stage("state", tests=("SessionState",), after=ALL_BUILT)
+                )
+                for major in (14, 18)
+            ),
+        ],
+        "sites": [
+            Stage(
+                "sites",
+                tests=tagged("sites"),
+                after=(*ALL_BUILT, "rivals", "seaweedfs", "fetch 18"),
+                share=3,
+            ),
+            *(
+                on_major(
+                    major,
+                    Stage("standby cluster", tests=("/secondSite",), after=ALL_BUILT),
+                )
+                for major in (14, 18)
+            ),
+        ],
+        "backups": [
+            nemesis("archiving nemesis", minutes=3, seed=seed + 1, flags="--archive"),
+            Stage(
+                "backup faults",
+                tests=tagged("backupFaults"),
+                after=(*ALL_BUILT, "seaweedfs"),
+            ),
+            on_major(17, Stage("backups", tests=tagged("backups"), after=ALL_BUILT)),
+        ],
+        "moving": [
+            Stage(
+                "moving",
+                tests=tagged("migration"),
+                after=(*ALL_BUILT, "rivals"),
+                share=3,
+            )
+        ],
+        "upgrade": [
+            upgrade,
+            on_major(14, replace(upgrade, after=(*ALL_BUILT, "fetch 17"))),
+            on_major(17, replace(upgrade, tests=tagged("slotUpgrade"), without=())),
+        ],
+        "14": whole_major(14),
+        "16": [on_major(16, story)],
+        "17": [on_major(17, failover_slots), on_major(17, story)],
+        "18": [
+            on_major(18, misconfiguration),
+            on_major(18, failover_slots),
+            *whole_major(18),
+        ],
+        "crowd": [
+            replace(crowd, name="many members", tests=tagged("manyMembers")),
+            replace(
+                crowd,
+                name="many objects",
+                tests=tagged("manyObjects"),
+                variables={"ON_DISK": "1"},
+            ),
+        ],
+        "versions": [
+            Stage(
+                "versions",
+                tests=tagged("versions"),
+                after=(*ALL_BUILT, "build release"),
+                share=3,
+                variables={
+                    "MATRIARCH_PREVIOUS": str(
+                        ROOT / f".build/releases/{RELEASE}/.build/release"
+                    ),
+                },
+            )
+        ],
+        "fuzz": [Stage("fuzz", "scripts/fuzz 30", share=2, minutes=30)],
+        "seeds": [
+            replace(
+                nemesis("fresh nemesis", minutes=10, seed=seed),
+                variables={"ON_DISK": "1"},
+            ),
+            operated_nemesis(10, seed),
+            simulator("fresh simulator seeds", first=seed, count=500),
+            Stage(
+                "sweeps", tests=tagged("longSweep"), after=TESTS_BUILT, share=COMPUTES
+            ),
+        ],
+        "figures": [
+            Stage(
+                "figures",
+                tests=tagged("figures"),
+                after=ALL_BUILT,
+                alone=True,
+                variables={"MATRIARCH_BENCH": "1", "MATRIARCH_MEASURE": "1"},
+            )
+        ],
+    }
+
+
+# The tests of all other parts must be in `make test` or in the gate.
+BEYOND_THE_GATE = ("crowd", "watchdog", "debian13", "ansible", "seeds", "figures")
+
+
+def drawn(stage: Stage, *majors: int) -> Stage:
+    fetches = tuple(f"fetch {major}" for major in majors if major)
+    return replace(stage, majors=majors, after=stage.after + fetches)
+
+
+def gate(seed: int) -> list[Stage]:
+    """`make test-long`: once each, the tests that `make test` lacks."""
+    stages = {stage.name: stage for part in parts(seed).values() for stage in part}
+    # These need Debian's packages for its own version, or upgrade to the newest.
+    on_default = (
+        "package",
+        "versions",
+        "sites",
+        "moving",
+        "minor versions",
+        "clients",
+        "sessions",
+        "backup faults",
+    )
+    once = [
+        operated_nemesis(5, seed),
+        drawn(regions, 0, *OTHER_MAJORS),
+        *(stages[name] for name in on_default),
+        drawn(replace(upgrade, after=(*upgrade.after, "fetch 17")), 0, 14),
+        stages["upgrade on 17"],
+        drawn(slow_clusters, 0, *OTHER_MAJORS),
+        drawn(failover_slots, 17, 18),
+        on_major(18, misconfiguration),
+    ]
+    return [
+        *(replace(stage, without=stage.without + tagged("plain")) for stage in once),
+        *(on_major(major, story) for major in (14, 18)),
+        *(
+            replace(single_servers(major), tests=("^PostgresTests",))
             for major in (14, 18)
         ),
-    ],
-    "backups": [
-        nemesis("archiving nemesis", minutes=3, seed=SEED + 1, flags="--archive"),
-        Stage(
-            "backup faults",
-            tests=tagged("backupFaults"),
-            after=(*ALL_BUILT, "seaweedfs"),
-        ),
-        on_major(17, Stage("backups", tests=tagged("backups"), after=ALL_BUILT)),
-    ],
-    "moving": [
-        Stage(
-            "moving", tests=tagged("migration"), after=(*ALL_BUILT, "rivals"), share=3
-        )
-    ],
-    "upgrade": [
-        upgrade,
-        on_major(14, replace(upgrade, after=(*ALL_BUILT, "fetch 17"))),
-        on_major(17, replace(upgrade, tests=tagged("slotUpgrade"), without=())),
-    ],
-    "14": whole_major(14),
-    "16": [on_major(16, story)],
-    "17": [on_major(17, failover_slots), on_major(17, story)],
-    "18": [
-        on_major(18, misconfiguration),
-        on_major(18, failover_slots),
-        *whole_major(18),
-    ],
-    "crowd": [
-        replace(crowd, name="many members", tests=tagged("manyMembers")),
-        replace(
-            crowd,
-            name="many objects",
-            tests=tagged("manyObjects"),
-            variables={"ON_DISK": "1"},
-        ),
-    ],
-    "versions": [
-        Stage(
-            "versions",
-            tests=tagged("versions"),
-            after=(*ALL_BUILT, "build release"),
-            share=3,
-            variables={
-                "MATRIARCH_PREVIOUS": str(
-                    ROOT / f".build/releases/{RELEASE}/.build/release"
-                ),
-                "MATRIARCH_OLDER": str(
-                    ROOT / f".build/releases/{OLDER}/.build/release"
-                ),
-                "MATRIARCH_OLDEST": str(
-                    ROOT / f".build/releases/{OLDEST}/.build/release"
-                ),
-            },
-        )
-    ],
-    "fuzz": [Stage("fuzz", "scripts/fuzz 30", share=2, minutes=30)],
-    "seeds": [
-        replace(
-            nemesis("fresh nemesis", minutes=10, seed=SEED), variables={"ON_DISK": "1"}
-        ),
-        nemesis(
-            "operated nemesis",
-            minutes=10,
-            seed=SEED + 2,
-            flags="--operator",
-            after=(*ALL_BUILT, "fetch minors", "fetch 18"),
-        ),
-        simulator("fresh simulator seeds", first=SEED, count=500),
-        Stage("sweeps", tests=tagged("longSweep"), after=TESTS_BUILT, share=COMPUTES),
-    ],
-    "figures": [
-        Stage(
-            "figures",
-            tests=tagged("figures"),
-            after=ALL_BUILT,
-            alone=True,
-            variables={"MATRIARCH_BENCH": "1", "MATRIARCH_MEASURE": "1"},
-        )
-    ],
-}
+        simulator("fresh simulator seeds", first=seed, count=100),
+    ]

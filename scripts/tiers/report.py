@@ -39,7 +39,7 @@ def print_times(schedule: Schedule) -> None:
 
 def print_failures(jobs: list[Job]) -> None:
     for job in jobs:
-        print(f"\nFAILED {job.name} ({job.log.relative_to(ROOT)})")
+        print(f"\nFAILED {job.name} ({os.path.relpath(job.log, ROOT)})")
         for failure in job.failures[:FAILURES_PER_JOB]:
             lines = failure.splitlines()
             if len(lines) > 2 * LINES_AT_EACH_END + 1:
@@ -73,11 +73,24 @@ def conclude(schedule: Schedule, faults_of_plan: list[str]) -> bool:
     ]
     if unreached:
         reasons.append(f"these stages did not run: {', '.join(unreached)}")
+    earlier = ""
+    if ledger := schedule.ledger:
+        for name, failure in ledger.flaky.items():
+            print(
+                f"\nFLAKY {name}\n  "
+                + "\n    ".join(failure.splitlines()[:LINES_AT_EACH_END])
+            )
+            reasons.append(f"{name} is flaky: it passed only on repetition")
+        if ledger.resumed:
+            earlier = f"; {len(ledger.resumed)} jobs with {sum(ledger.resumed.values())} tests had passed before"
+        earlier += f"; SEED={ledger.seed}"
+        if not failed and not unreached:
+            ledger.close()
     if skipped and os.environ.get("CI") == "true":
         reasons.append("with CI=true nothing may be skipped")
     count = sum(len(job.seconds_by_test) for job in schedule.finished)
     total = f"{count} tests ran and {skipped} were skipped in {clock(time.monotonic() - schedule.began)} minutes"
-    print(f"\n{'RED' if reasons else 'GREEN'}: {total}")
+    print(f"\n{'RED' if reasons else 'GREEN'}: {total}{earlier}")
     for reason in reasons:
         print(f"  {reason}")
     return not reasons

@@ -4,16 +4,18 @@ import os
 import time
 from functools import cached_property
 
-from job import IS_ROOT, Job, test_names
+from job import IS_ROOT, Job, stop, test_names
+from ledger import Ledger
 from stage import COMPUTES, SHARES_PER_CORE, Stage, filters
 
 CORES = len(os.sched_getaffinity(0))
 
 
 class Schedule:
-    """Starts each job once the stages before it have passed, the first in the plan first."""
+    """Starts each job once the stages before it have passed, the longest first, and else in the order of the plan."""
 
-    def __init__(self, stages: list[Stage], only: str) -> None:
+    def __init__(self, stages: list[Stage], only: str, ledger: Ledger | None) -> None:
+        self.ledger = ledger
         self.stages = stages
         self.only = only.lower()
         self.began = time.monotonic()
@@ -31,8 +33,7 @@ class Schedule:
             while self._advance():
                 time.sleep(0.1)
         finally:
-            for job in self.running:
-                job.stop()
+            stop(self.running)
 
     def _advance(self) -> bool:
         """Returns whether anything is left to do."""
@@ -43,20 +44,50 @@ class Schedule:
             if stage.name not in self.queues and all(
                 self._has_passed(name) for name in stage.after
             ):
-                self.queues[stage.name] = self._jobs(stage)
+                done = self.ledger.passed if self.ledger else {}
+                self.queues[stage.name] = [
+                    job for job in self._jobs(stage) if job.name not in done
+                ]
                 if stage.note and self.queues[stage.name]:
                     print(f"        {stage.name}: {stage.note}", flush=True)
-            queue = self.queues.get(stage.name, [])
-            while queue and self._has_room(stage):
-                queue[0].start()
-                self.running.append(queue.pop(0))
+        times = self.ledger.times if self.ledger else {}
+        waiting = [
+            job for stage in self.stages for job in self.queues.get(stage.name, [])
+        ]
+        for job in sorted(
+            waiting, key=lambda job: -times.get(job.subject, float("inf"))
+        ):
+            if self._has_room(job.stage):
+                self.queues[job.stage.name].remove(job)
+                self.running.append(job)
+                job.start()
         return bool(self.running)
 
     def _finish(self, job: Job) -> None:
-        self.finished.append(job)
+        ledger = None if job.stage.is_setup else self.ledger
+        if ledger:
+            ledger.note(job)
+        if ledger and job.failures and job.tests and not job.is_repetition:
+            # That tells a flaky test from a broken one. The run is red either way.
+            tests = [
+                test for test in job.tests if test in job.failed_tests
+            ] or job.tests
+            again = Job(
+                job.stage,
+                job.name,
+                tests,
+                filters(tests, self.names),
+                job.major,
+                is_repetition=True,
+            )
+            self.queues[job.stage.name].append(again)
+        else:
+            self.finished.append(job)
         verdict = (
             "FAILED "
             if job.failures
+            else "FLAKY  "
+            if ledger and job.name in ledger.flaky
             else "skipped"
             if job.skipped and not job.seconds_by_test
             else "passed "
@@ -86,15 +117,12 @@ class Schedule:
         chosen = stage.select(self.names)
         if self.only not in stage.name.lower():
             chosen = [name for name in chosen if self.only in name.lower()]
-        return [
-            Job(
-                stage,
-                f"{stage.name}: {key.rstrip('./')}",
-                tests,
-                filters(tests, self.names),
-            )
-            for key, tests in stage.groups(chosen).items()
-        ]
+        jobs = []
+        for key, tests in stage.groups(chosen).items():
+            major = stage.major(key, self.ledger.seed if self.ledger else 0)
+            name = f"{stage.name}{f' on {major}' if major else ''}: {key.rstrip('./')}"
+            jobs.append(Job(stage, name, tests, filters(tests, self.names), major))
+        return jobs
 
     def _has_room(self, stage: Stage) -> bool:
         if stage.alone or any(job.stage.alone for job in self.running):

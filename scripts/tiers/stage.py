@@ -1,5 +1,6 @@
 """What a stage of a test tier is, and which tests of the test bundle it selects."""
 
+import random
 import re
 from dataclasses import dataclass, field
 from enum import Enum
@@ -40,6 +41,10 @@ class Stage:
     # A failure is a want of the machine: the tests that need the result are skipped and say so.
     optional: bool = False
     variables: dict[str, str] = field(default_factory=dict)
+    # The seed draws one of these versions of PostgreSQL for each job. 0 is the default one.
+    majors: tuple[int, ...] = (0,)
+    # Set-up runs in a resumed run too: its result may be gone, and it knows what is done.
+    is_setup: bool = False
     minutes: int = 15
     # Printed when it begins: what it does, and how long that usually takes on two cores.
     note: str = ""
@@ -48,6 +53,9 @@ class Stage:
     def timeout(self) -> int:
         """After so many minutes a job counts as hung. One that computes may wait for all the others."""
         return 240 if self.share == COMPUTES else self.minutes
+
+    def major(self, suite: str, seed: int) -> int:
+        return random.Random(f"{seed} {suite}").choice(self.majors)
 
     def select(self, names: list[str]) -> list[str]:
         """The stage's tests, in the order of its patterns: the plan names the slowest first."""

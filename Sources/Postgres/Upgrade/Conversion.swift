@@ -31,7 +31,7 @@ struct Conversion {
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
         if source.archives { try Files.replaceDurably(archiveMarker, []) }
-        try Checkpoint(successor: nil).run(in: context)
+        try PrepareStop(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
     }
 

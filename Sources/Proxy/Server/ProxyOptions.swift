@@ -1,5 +1,3 @@
-public import Platform
-
 /// How `matriarch-proxy` was asked to run.
 public struct ProxyOptions: Equatable, Sendable {
     /// Where the control socket is: `proxy.sock`.
@@ -44,10 +42,14 @@ public struct ProxyOptions: Equatable, Sendable {
 
         """
 
+    public struct UsageError: Error, Equatable, CustomStringConvertible {
+        public let description: String
+    }
+
     /// Reads the arguments that follow the program's name.
     ///
     /// - Returns: nil when help is asked for.
-    public static func parse(_ arguments: [String]) throws(Failure) -> ProxyOptions? {
+    public static func parse(_ arguments: [String]) throws(UsageError) -> ProxyOptions? {
         var options = ProxyOptions(runtimeDirectory: "")
         var rest = arguments[...]
         while let argument = rest.popFirst() {
@@ -55,17 +57,17 @@ public struct ProxyOptions: Equatable, Sendable {
             let parts = argument.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
                 String.init)
             guard let value = parts.count > 1 ? parts[1] : rest.popFirst() else {
-                throw Failure("\(argument): a value is missing")
+                throw UsageError(description: "\(argument): a value is missing")
             }
             try options.set(parts[0], value)
         }
         if options.runtimeDirectory.isEmpty {
-            throw Failure("--runtime-directory is missing")
+            throw UsageError(description: "--runtime-directory is missing")
         }
         return options
     }
 
-    private mutating func set(_ flag: String, _ value: String) throws(Failure) {
+    private mutating func set(_ flag: String, _ value: String) throws(UsageError) {
         switch flag {
         case "--runtime-directory": runtimeDirectory = value
         case "--listen-address": listenAddress = value
@@ -75,7 +77,7 @@ public struct ProxyOptions: Equatable, Sendable {
         case "--pooler-port": poolerPort = UInt16(try Self.number(flag, value, 1...65_535))
         case "--proxy-protocol":
             guard value == "on" || value == "off" else {
-                throw Failure("\(flag) \(value): must be on or off")
+                throw UsageError(description: "\(flag) \(value): must be on or off")
             }
             introducesClients = value == "on"
         case "--hold-time" where value.hasSuffix("ms"):
@@ -83,21 +85,23 @@ public struct ProxyOptions: Equatable, Sendable {
         case "--hold-time": holdTime = .seconds(try Self.number(flag, value, 0...3600))
         case "--hold-limit": holdLimit = try Self.number(flag, value, 0...100_000)
         case "--threads": threads = try Self.number(flag, value, 1...16)
-        default: throw Failure("\(flag): unknown option")
+        default: throw UsageError(description: "\(flag): unknown option")
         }
     }
 
-    private mutating func setPort(of purpose: ProxyPurpose, _ flag: String, _ value: String) throws(Failure) {
+    private mutating func setPort(
+        of purpose: ProxyPurpose, _ flag: String, _ value: String
+    ) throws(UsageError) {
         let port = UInt16(try Self.number(flag, value, 0...65_535))
         ports[purpose] = port == 0 ? nil : port
     }
 
     private static func number(
         _ flag: String, _ value: String, _ allowed: ClosedRange<Int>
-    ) throws(Failure) -> Int {
+    ) throws(UsageError) -> Int {
         guard let number = Int(value), allowed.contains(number) else {
             let range = "\(allowed.lowerBound) to \(allowed.upperBound)"
-            throw Failure("\(flag) \(value): must be a whole number from \(range)")
+            throw UsageError(description: "\(flag) \(value): must be a whole number from \(range)")
         }
         return number
     }
