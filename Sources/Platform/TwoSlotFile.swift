@@ -4,7 +4,7 @@ internal import Glibc
 ///
 /// `DIRECTORY/state.a` and `state.b` each hold {magic, format, sequence, length, CRC-32C, payload}; the valid
 /// one with the higher sequence counts. The other is overwritten by the next `store`, which flushes file and
-/// directory before it returns. Damage is told, never repaired in silence: whoever lost what was promised here
+/// directory before it returns. Damage is told, never repaired silently: whoever lost what was promised here
 /// must not act as if not. Both are written in place, so that a full disk has room for what it had before.
 /// Not for use by several threads or processes at once; lock the directory (`Files.lock`).
 public struct TwoSlotFile: Sendable {

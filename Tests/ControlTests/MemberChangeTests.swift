@@ -46,16 +46,15 @@ import Testing
     @Test(arguments: ["remove", "demote-voter"])
     func aDryRunNeverSendsTheCommand(_ command: String) throws {
         #expect(try run(command, ["--dry-run", "--yes"], endsFailover: true) == (.done, ["member preview"]))
-        #expect(try run(command, ["--dry-run"], endsFailover: nil) == (.refused, ["member preview"]))
+        #expect(try run(command, ["--dry-run"], endsFailover: nil) == (.usage, ["member preview"]))
     }
 
     @Test(arguments: ["remove", "demote-voter"])
     func aTerminalIsAskedBeforeAutomaticFailoverEnds(_ command: String) throws {
         let (preview, change) = (["member preview"], ["member \(command)"])
         #expect(try run(command, endsFailover: true, typed: "no") == (.refused, preview))
-        #expect(try run(command, endsFailover: nil, typed: "no") == (.refused, preview))
         #expect(try run(command, endsFailover: true, typed: "yes") == (.done, preview + change))
-        #expect(try run(command, endsFailover: nil, typed: "yes") == (.done, preview + change))
+        #expect(try run(command, endsFailover: nil, typed: "yes") == (.usage, preview))
         #expect(try run(command, endsFailover: false, typed: "no") == (.done, preview + change))
         #expect(try run(command, ["--yes"], endsFailover: true, typed: "no") == (.done, change))
         #expect(try run(command, endsFailover: true) == (.done, change))

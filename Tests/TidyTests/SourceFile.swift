@@ -13,7 +13,7 @@ struct SourceFile: Sendable, CustomStringConvertible {
 
     var description: String { path }
 
-    /// The indexes of the lines that hold one of the words. `Regex` takes minutes for the whole tree, so it is
+    /// The indexes of the lines with one of the words. `Regex` takes minutes for the whole tree, so it is
     /// tried only there.
     static func lines(with words: [String], in text: String) -> [Int] {
         text.withCString { start in

@@ -148,7 +148,7 @@ public final class Nemesis {
         scene.watch.stop()
     }
 
-    /// One fault, often a second one while it lasts or while the cluster recovers; then everything is repaired
+    /// One fault, often a second one while it lasts or while the cluster recovers; then all is repaired
     /// and must come right.
     private func round() throws {
         let start = history.now

@@ -198,7 +198,8 @@ struct Bench {
                 }),
             Fault(
                 name: "all were off, second is up", inflict: coldStart,
-                repair: { cluster, node in try cluster.others(than: node).last?.returnPower() }, isDark: true),
+                repair: { cluster, node in try cluster.others(than: node).last?.returnPower() },
+                isDark: true),
         ] + diskFaults
     }
 

@@ -162,8 +162,8 @@ struct FormerServer {
         guard handle.waitUntilGone(until: .after(Self.stopTimeout)) else {
             throw PostgresError.refused(
                 "stopping Postgres",
-                "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: its server log says what it "
-                    + "waits for. Run adopt again when it has ended")
+                "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: its server log "
+                    + "says what it waits for. Run adopt again when it has ended")
         }
     }
 }

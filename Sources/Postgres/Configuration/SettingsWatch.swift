@@ -45,9 +45,7 @@ final class SettingsWatch {
     func look(
         _ session: Connection, _ occasion: Occasion, required: () -> [String: Int]?, _ deadline: Deadline
     ) throws(PostgresError) -> Finding {
-        if let last, last.occasion == occasion, last.at.elapsed < Self.interval {
-            return last.finding
-        }
+        if let last, last.occasion == occasion, last.at.elapsed < Self.interval { return last.finding }
         let required = occasion.replay == nil ? [:] : required() ?? [:]
         let names = required.keys.sorted() + ["recovery_min_apply_delay"]
         // Postgres leaves `pending_restart` on for a value that was set and removed again.

@@ -141,9 +141,7 @@ public final class ClientFinder {
         func hangUp() { session = nil }
 
         private static func client(in row: [String?]) -> SocketAddress? {
-            guard let host = row[0], let port = row[1].flatMap({ UInt16($0) }) else {
-                return nil
-            }
+            guard let host = row[0], let port = row[1].flatMap({ UInt16($0) }) else { return nil }
             return SocketAddress(host: host, port: port)
         }
     }

@@ -2,7 +2,7 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Brings segments of WAL as files: from members, by the functions that pg_rewind uses, or else from repositories.
+/// Fetches WAL segments as files: from members, by pg_rewind's functions, or else from repositories.
 struct WALFetcher {
     let instance: PostgresInstance
     let wal: WALDirectory
@@ -28,9 +28,10 @@ struct WALFetcher {
     func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
         func isEnough(_ result: (count: Int, failure: String?), from source: String) throws -> Bool {
+            guard let failure = result.failure else { return true }
             try cancellation.check("fetching WAL")
-            reasons.append("\(source): \(result.failure ?? "")")
-            return result.failure == nil || result.count >= least
+            reasons.append("\(source): \(failure)")
+            return result.count >= least
         }
         for source in members ?? sources
         where try isEnough(install(names, from: source), from: source.member.name) { return }

@@ -39,6 +39,7 @@ final class CancelHandler: @unchecked Sendable {
     var silentPeers: Set<SocketAddress> = []
     /// Holds that other proxies have asked for and not ended yet.
     var servedHolds = 0
+    private(set) var replicatedAt = Instant.distantPast
 
     init(loop: EventLoop) { self.loop = loop }
 
@@ -74,6 +75,7 @@ final class CancelHandler: @unchecked Sendable {
             let question = ProxyQuestion(epoch: epoch, .copies)
             guard let control else { return }
             control.ask(question) { [self] answer in
+                if answer == .copied { replicatedAt = BootClock.now() }
                 if answer == .copied { return worker.replicated(true) }
                 loop.after(Limit.retry) { worker.replicated(false) }
             }

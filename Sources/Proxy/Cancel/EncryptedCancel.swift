@@ -87,7 +87,8 @@ final class EncryptedCancel: @unchecked Sendable {
     /// While commits are stalled, any session that runs during the cancel may be closed. But the held replies
     /// soon leave those with short statements idle, and a mark from then on clears them.
     private func deliverOnceQuiet() {
-        if finding == .likelyLogin { return deliver() }
+        // Commits that are only slow close no session, and logins should not wait for them.
+        if finding == .likelyLogin, cancelHandler.replicatedAt.elapsed < Limit.answer { return deliver() }
         var go: ((UInt64?) -> Void)? = { [self] mark in
             laterMark = mark
             if !isOver { deliver() }

@@ -81,9 +81,7 @@ extension Rule {
         name: "reserve-timeline",
         why: "Each promotion reserves a timeline number that the cluster has never used.",
         applies: { node in
-            guard node.needsFreeze, case .promote(let member) = node.chooseFreshest() else {
-                return false
-            }
+            guard node.needsFreeze, case .promote(let member) = node.chooseFreshest() else { return false }
             return member == node.me && node.postgres.report?.settled != nil
         },
         action: { node in

@@ -92,13 +92,13 @@ extension Node {
             return
                 "the disk of \(disk.path) has no free inodes; Postgres is not started until files are removed"
         }
-        let free = (health.report?.walFreeBytes ?? 0) >> 20
-        let least = ((health.report?.walSegmentBytes ?? 0) * HealthReport.leastSegments) >> 20
-        return "\(free) MB are free on its WAL disk; Postgres is not started below \(least) MB"
+        let free = health.report?.walFreeBytes ?? 0
+        let least = (health.report?.walSegmentBytes ?? 0) * HealthReport.leastSegments
+        return "\(free.byteSize) are free on its WAL disk; Postgres is not started below \(least.byteSize)"
     }
 
     func scarcity(_ health: HealthReport) -> String {
-        "only \((health.walFreeBytes ?? 0) >> 20) MB are free on its WAL disk: make room before Postgres "
+        "only \((health.walFreeBytes ?? 0).byteSize) are free on its WAL disk: make room before Postgres "
             + "has to stop"
     }
 

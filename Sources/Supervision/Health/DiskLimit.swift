@@ -115,7 +115,7 @@ extension Node {
                 "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, \(disk.freeInodes) are "
                 + "free: remove files there (`du --inodes` finds them)"
         }
-        var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes >> 20) MB are free"
+        var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes.byteSize) are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {
             text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(Node.roughly(seconds))"
         }

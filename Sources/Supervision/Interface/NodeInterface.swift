@@ -21,7 +21,7 @@ public enum NodeEvent: Sendable {
     case healthReported(HealthReport)
     indirect case readinessReported(ReadinessReport)
     case postgresFinished(JobID, PostgresOutcome)
-    /// The progress of a running order, for display (`12 of 40 MB copied`).
+    /// The progress of a running order, for display (`12 MB of 40 MB copied`).
     case postgresProgress(JobID, String, isWaiting: Bool = false)
     /// Something that a running order did and that belongs in the event history.
     case postgresNoted(JobID, String)

@@ -59,9 +59,7 @@ extension Rule {
                 && node.mayTry(.startPrimary)
         },
         action: { node in
-            guard let configuration = node.managedConfiguration(asPrimary: true) else {
-                return .wait(nil)
-            }
+            guard let configuration = node.managedConfiguration(asPrimary: true) else { return .wait(nil) }
             return .order(.startPrimary(configuration))
         })
 
@@ -85,9 +83,7 @@ extension Rule {
                 && node.managedConfiguration(asPrimary: true) != node.postgres.applied
         },
         action: { node in
-            guard let configuration = node.managedConfiguration(asPrimary: true) else {
-                return .wait(nil)
-            }
+            guard let configuration = node.managedConfiguration(asPrimary: true) else { return .wait(nil) }
             return .order(.configure(configuration))
         })
 

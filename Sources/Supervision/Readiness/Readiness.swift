@@ -28,7 +28,7 @@ struct Readiness: Sendable {
 
     /// The last round on the running Postgres; nil before the first.
     private(set) var report: ReadinessReport?
-    /// The faults of the last round. Those that no restart repairs are kept while Postgres restarts. Nil until
+    /// The last round's faults. Those that no restart repairs are kept while Postgres restarts. Nil until
     /// the probe has reported.
     private(set) var found: [ReadinessFault]?
     /// Why the member is not ready: its own faults, and what the others have found of it.

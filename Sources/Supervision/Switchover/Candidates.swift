@@ -88,7 +88,7 @@ extension Node {
         document?.voters.isMajority { $0 != me && isReachable($0) } ?? false
     }
 
-    /// Like `othersAreMajority`, with the voters as they are once `successor` has been lent a vote, if it needs
+    /// Like `othersAreMajority`, with the voters once `successor` has been lent a vote, if it needs
     /// one.
     private func canLeadOn(_ successor: MemberID) -> Bool {
         guard let document, !document.voters.contains(successor),

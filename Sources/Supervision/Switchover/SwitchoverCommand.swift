@@ -31,9 +31,7 @@ extension Node {
             let reason = "the cluster is paused: no member is promoted before `matriarch resume`"
             return .refused(reason)
         }
-        if let reason = switchoverBlocked(document) {
-            return .tryAgain(reason)
-        }
+        if let reason = switchoverBlocked(document) { return .tryAgain(reason) }
         let isMoving = region != document.primaryRegion
         if isMoving, let refusal = refusalToMove(to: region, target: wanted, document) { return refusal }
         let candidates = isMoving ? candidates(in: region) : successors
@@ -87,9 +85,7 @@ extension Node {
                 verdict: .refused, reason: "\(me) takes no writes any more: the switchover can't be aborted"
             )
         }
-        guard raft.canPropose else {
-            return .tryAgain("another change of the cluster is being committed")
-        }
+        guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
         var next = document
         next.switchover = nil
         abandonSwitchover(because: "the switchover is aborted (asked by command)")

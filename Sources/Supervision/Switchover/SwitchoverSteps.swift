@@ -110,9 +110,7 @@ extension Node {
         if isHeldForUpgrade, writesAsPrimary, settings.drainTimeout > .zero {
             return upgrading.since + settings.drainTimeout + switchoverStopTimeout
         }
-        guard let run = switchover.run, run.isClosed, !run.isStopped, writesAsPrimary else {
-            return nil
-        }
+        guard let run = switchover.run, run.isClosed, !run.isStopped, writesAsPrimary else { return nil }
         return run.drainsUntil
     }
 
@@ -155,9 +153,7 @@ extension Node {
     fileprivate func refusalToGoOn(with run: Switchover.Run) -> String? {
         if awaitsCatchUp(run) { return nil }
         let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
-        if isReconnecting, isReachable(run.target), report(of: run.target)?.report.unfit == nil {
-            return nil
-        }
+        if isReconnecting, isReachable(run.target), report(of: run.target)?.report.unfit == nil { return nil }
         return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
     }
 

@@ -40,8 +40,7 @@ struct BackupStory {
         case .done:
             let done = "Backup \(progress.label ?? "") is complete"
             guard let backup = progress.backup else { return done }
-            let sizes =
-                "\(backup.bytes.byteSize) of data, \(backup.storedBytes.byteSize) stored"
+            let sizes = "\(backup.bytes.byteSize) of data, \(backup.storedBytes.byteSize) stored"
             let errors = "\nWARNING: it holds pages with wrong checksums; check the primary's disk"
             return "\(done): \(backup.kind.rawValue), \(sizes)" + (backup.hasErrors ? errors : "")
         }

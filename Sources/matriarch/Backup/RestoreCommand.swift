@@ -58,9 +58,7 @@ struct RestoreCommand: Subcommand {
         let own = request.repository == nil ? try askAgent() : nil
         let process = try RestoreProcess(configuration)
         RestoreProcess.catchSignals()
-        if let own {
-            return try restore(request, from: own, own.tool(on: instance), destination, process)
-        }
+        if let own { return try restore(request, from: own, own.tool(on: instance), destination, process) }
         guard var repository = request.repository else { return }
         // In memory, and only for as long as the restore takes.
         let scratch =

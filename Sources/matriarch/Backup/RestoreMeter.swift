@@ -29,8 +29,7 @@ final class RestoreMeter {
 
     static func line(_ progress: RestoreProgress, since first: RestoreProgress, seconds: Double) -> String {
         let what = progress.phase == .copying ? "copying the backup" : "replaying WAL"
-        let line =
-            "\(what): \(progress.bytes.byteSize) of \(progress.totalBytes.byteSize)"
+        let line = "\(what): \(progress.bytes.byteSize) of \(progress.totalBytes.byteSize)"
         guard progress.bytes > first.bytes, progress.totalBytes > progress.bytes else { return line }
         let left = Int(
             seconds * Double(progress.totalBytes - progress.bytes) / Double(progress.bytes - first.bytes))

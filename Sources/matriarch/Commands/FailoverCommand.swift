@@ -124,8 +124,7 @@ struct FailoverCommand: Subcommand {
     private func watch(_ begun: some SwitchoverStory) -> (code: ExitCode, last: StatusReport?) {
         var story = begun
         story.opening().forEach(conversation.tell)
-        let timeout =
-            invocation[.region] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
+        let timeout = invocation[.region] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
         let began = BootClock.now()
         var reminder = WaitReminder(timeout: timeout.wholeSeconds)
         var (poller, lastReason) = (StatusPoller(conversation), String?.none)

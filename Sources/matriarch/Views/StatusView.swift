@@ -55,8 +55,7 @@ struct StatusView {
     private var summary: [String] {
         var lines = ["Cluster \(report.cluster), primary region \(report.primaryRegion ?? "not known yet")"]
         let primary = report.primary ?? "none"
-        let writable =
-            report.writable ? screen.paint("writable", .good) : screen.paint("not writable", .bad)
+        let writable = report.writable ? screen.paint("writable", .good) : screen.paint("not writable", .bad)
         var second = "Primary \(primary) (\(writable)), term \(report.term)"
         if let timeline = report.timeline { second += ", timeline \(timeline)" }
         if let left = report.leaseLeftMilliseconds { second += ", lease left \(StatusView.seconds(left))" }

@@ -161,8 +161,8 @@ final class ScheduleKeeper {
             let exit = child.wait() ?? .unknown
             let answer = JSON.read(CommandAnswer.self, from: child.captured(.output).utf8)
             guard exit.isSuccess, let warnings = answer?.warnings else {
-                return
-                    "failed: \(answer?.reason?.replacing("\n", with: "; ") ?? "\(exit) \(child.captured(.error))")"
+                let why = answer?.reason ?? "\(exit) \(child.captured(.error))"
+                return "failed: " + why.replacing("\n", with: "; ")
             }
             return warnings.isEmpty ? nil : (["is done"] + warnings).joined(separator: "; ")
         } catch { return "failed: \(error)" }

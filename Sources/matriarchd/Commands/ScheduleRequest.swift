@@ -55,9 +55,7 @@ struct ScheduleRequest {
         guard node.status().switchoverTo == nil, scheduled.contains(where: { $0.kind == .switchover }) else {
             return call.submit(.callOff)
         }
-        if arguments[.dryRun] != nil {
-            return call.fail(.usage, "--abort and --dry-run exclude each other")
-        }
+        if arguments[.dryRun] != nil { return call.fail(.usage, "--abort and --dry-run exclude each other") }
         call.submit(.schedule(change: .abort(kind: .switchover, member: nil)))
     }
 

@@ -58,9 +58,7 @@ final class SettingsHandler: PeerService {
 
     /// The shared settings of the committed document, with remarks on members that have other values.
     private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
-        guard node.document?.postgresSettings.isEmpty == false else {
-            return done(ownLines)
-        }
+        guard node.document?.postgresSettings.isEmpty == false else { return done(ownLines) }
         inquiries.settings { [ownLines] comparison in
             let lines = comparison.shared.map { setting in
                 var line = SharedSettingLine(key: setting.name, value: setting.value)

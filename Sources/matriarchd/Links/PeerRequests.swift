@@ -6,7 +6,7 @@ import Supervision
 
 /// A question that one agent asks another, and that decides nothing.
 ///
-/// It travels as its name and the question: a `PeerText` as its text, anything else as JSON. The answer is JSON.
+/// It travels as its name and the question: a `PeerText` as its text, all else and answers as JSON.
 struct PeerRequest<Question, Answer: Codable>: AnyPeerRequest {
     let name: String
     let types: [Any.Type]

@@ -60,9 +60,7 @@ final class StatusPublisher {
         let lease = node.document?.lease ?? node.settings.lease
         let outline = Outline(node)
         let interval = lease / StatusPublisher.partsOfLease
-        guard outline != lastOutline || onInformed != nil || now - last >= interval else {
-            return
-        }
+        guard outline != lastOutline || onInformed != nil || now - last >= interval else { return }
         last = now
         lastOutline = outline
         let status = node.status(at: now)

@@ -57,7 +57,7 @@ extension RealPostgres {
                         let before = try #require(try watch.value("select \(next)"))
                         let told = try client.cancel(
                             "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoint, through: other)
-                        // Postgres does not record whose a commit is: autovacuum's could be the cancelled session's.
+                        // Any commit, also autovacuum's, could be the cancelled session's.
                         let mayClose = try isStalled && watch.value("select \(next) > \(before)") == "t"
                         #expect(told == "error 57014" || told == "closed" && mayClose, "\(client)")
                     }
@@ -92,8 +92,8 @@ extension RealPostgres {
         func busyNeighbours(withWriter: Bool) throws {
             try Self.withCluster { cluster, primary in
                 let endpoints = cluster.entrances
-                // It computes for 20 ms, as a sleeping reader seems to do while it waits for a processor.
-                let spin = "do $$ begin while clock_timestamp() < now() + '20 ms' loop end loop; end $$"
+                // It computes, as a sleeping reader seems to do while it waits for a processor.
+                let spin = "do $$ begin while clock_timestamp() < now() + '100 ms' loop end loop; end $$"
                 let write = "set synchronous_commit = local; insert into t select 0 from pg_sleep(0.002)"
                 let writers = try withWriter ? [Reader(at: primary.database, write)] : []
                 let readers = try endpoints.map { try withWriter ? Reader(at: $0) : Reader(at: $0, spin) }

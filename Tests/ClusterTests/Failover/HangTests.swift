@@ -183,7 +183,7 @@ extension RealPostgres {
             try trial.writesGoOn()
             try cluster.until(
                 Condition("it says that it waits for room") {
-                    $0.member(troubled.name)?.reason?.contains("MB are free on its WAL disk") == true
+                    $0.member(troubled.name)?.reason?.contains("B are free on its WAL disk") == true
                 }, seenBy: others, within: Arena.timeout)
             #expect(throws: LabError.self) { try troubled.process(.postmaster) }
             try disk.makeRoom()

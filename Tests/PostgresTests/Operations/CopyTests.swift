@@ -172,7 +172,7 @@ import Testing
                 try system("truncate", file) { truncate(file, off_t(disk - Clone.spareBytes - (40 << 20))) }
                 try a.shell("fallocate -l 64M ../other-files")
                 let crowded = b.attempt(.clone(plan))
-                #expect(crowded.reason?.contains("MB are free") == true)
+                #expect(crowded.reason?.contains("B are free") == true)
                 #expect(crowded.report.systemIdentifier == old)
                 try Files.removeDurably(file)
 

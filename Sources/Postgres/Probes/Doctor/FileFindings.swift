@@ -76,8 +76,7 @@ private struct FileInspection {
     /// pg_basebackup reads all files of its source but links, sockets, FIFOs and what it leaves out.
     /// Databases are left to `rewindObstacles`.
     func backupObstacles() throws -> [Finding] {
-        let skipped =
-            "[.]/(pg_(wal|dynshmem|notify|replslot|serial|snapshots|stat_tmp|subtrans)|base/[0-9]+)"
+        let skipped = "[.]/(pg_(wal|dynshmem|notify|replslot|serial|snapshots|stat_tmp|subtrans)|base/[0-9]+)"
         let start =
             [".", "-regextype", "posix-extended", "(", "-regex", skipped, "-o", "-name", "pgsql_tmp*"]
             + [")", "-prune", "-o", "(", "-type", "f", "-o", "-type", "d", ")"]
