@@ -46,6 +46,8 @@ struct ReplyHoldTests {
         try opening.client.send(Self.ambiguous)
         #expect(opening.server.isQuiet(milliseconds: 50))
         try answer(near, .mark, .marked(5, hosts: ["127.0.0.1"]))
+        // No commit is replicated, so the proxy takes a later mark.
+        try answer(near, .mark, .marked(6, hosts: ["127.0.0.1"]))
         #expect(try opening.server.receive(Self.ambiguous.count) == Self.ambiguous)
         return opening
     }
@@ -58,7 +60,7 @@ struct ReplyHoldTests {
         #expect(victim.client.isQuiet(milliseconds: 50) && bystander.client.isQuiet(milliseconds: 0))
         cancel.server.close()
         let port = try #require(Sockets.peerAddress(victim.server.fd)?.port)
-        try answer(far, .touched(since: 5), .touched([port]))
+        try answer(far, .touched(since: 6), .touched([port]))
         #expect(try bystander.client.receive(1) == [2])
         #expect(try victim.client.receiveToEnd() == [])
         #expect(try far.state().cut == 1)

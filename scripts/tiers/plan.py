@@ -212,6 +212,7 @@ clusters = Stage(
         "versions",
         "failoverSlots",
         "eachMisconfiguration",
+        "minorVersions",
         "manyMembers",
         "manyObjects",
         "backupFaults",

@@ -1,5 +1,5 @@
-internal import Consensus
 internal import CYAML
+internal import Consensus
 
 /// Builds one document from libyaml's events (docs/decisions/0014-libyaml.md).
 final class YAMLReader {

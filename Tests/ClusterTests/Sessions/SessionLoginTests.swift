@@ -79,7 +79,7 @@ extension RealPostgres {
                 defer { close(probe) }
                 _ = try Sockets.write(probe, [0, 0, 0, 8, 4, 210, 22, 47])
                 var answer: UInt8 = 0
-#expect(recv(probe, &answer, 1, 0) == 1 && answer == UInt8(ascii: "S"))
+                #expect(recv(probe, &answer, 1, 0) == 1 && answer == UInt8(ascii: "S"))
                 let plan = try home.order("switchover", "--dry-run").output
                 #expect(plan.contains("(3: the proxy only passes it through"), "\(plan)")
                 try stage.switchOver()

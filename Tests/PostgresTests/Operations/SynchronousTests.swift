@@ -114,8 +114,9 @@ import Testing
                 #expect(result.0.place != nil)
                 #expect(result.1.contains { $0.contains("terminated the walsender of \(name)") })
                 try receiver.signal(SIGCONT)
-                _ = try waitFor("it is back") {
-                    let now = try a.sql(walsender)
+                // One that still catches up releases no commit, and holds up no order.
+                _ = try waitFor("it streams again") {
+                    let now = try a.sql(walsender + " and state = 'streaming'")
                     return now != nil && now != before ? true : nil
                 }
 

@@ -55,8 +55,7 @@ struct SlotPromotion {
         ).firstColumn
         let steps = steps.filter { behind.contains($0.slot) }
         for step in steps { try SlotCopies(context: context).endUser(of: step.slot, session) }
-        if let failure = SlotCopies(context: context).advance(steps, until: .after(Self.catchUpTimeout))
-        {
+        if let failure = SlotCopies(context: context).advance(steps, until: .after(Self.catchUpTimeout)) {
             throw failure
         }
     }
