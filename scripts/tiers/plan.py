@@ -20,7 +20,7 @@ SETUP = [
         "build programs",
         "scripts/build",
         minutes=60,
-        note="compiles the programs as they are shipped; 7 to 15 minutes at first",
+        note="compiles the programs as they are shipped; 10 to 20 minutes at first",
     ),
     Stage(
         "build tests",
@@ -47,7 +47,7 @@ SETUP = [
     ),
     Stage(
         "fetch minors",
-        "scripts/postgres-minors && scripts/postgres 14.15",
+        "scripts/postgres-minors && scripts/postgres 14.22",
         after=("tools",),
         share=1,
         optional=True,
@@ -111,7 +111,7 @@ WITHOUT_CLUSTER = [
         "lint",
         "scripts/lint",
         share=COMPUTES,
-        note="checks the format of changed files; 2 minutes at first",
+        note="checks the format of changed files; half a minute at first",
     ),
     Stage("runner", "/usr/bin/python3 -B Tests/Runner/runs.py", share=1),
     Stage(

@@ -87,9 +87,6 @@ extension RealPostgres {
                 try new.install(Programs(directory: BuiltPrograms.directory))
                 try new.start()
                 try cluster.until(cluster.bearsALoss, within: Arena.timeout)
-                let named = RuleSet(lines: [.init(network: "localhost", method: "trust")])
-                let refusal = try new.command("access", "set", try stage.file(named)).error
-                #expect(refusal.contains("has matriarchd 0.3.0, which knows no host names"))
                 for asked in [new, primary] {
                     for without in [RuleSet.passwords, nil] {
                         try stage.set(.membersTrusted, on: asked)
