@@ -37,8 +37,9 @@ extension Files {
     public static func read(_ path: String, at offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }
         defer { close(fd) }
-        var bytes = [UInt8](repeating: 0, count: count)
-        let got = try system("pread", path) { pread(fd, &bytes, count, off_t(offset)) }
+        let bytes = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: count)
+        defer { bytes.deallocate() }
+        let got = try system("pread", path) { pread(fd, bytes.baseAddress, count, off_t(offset)) }
         return Array(bytes[..<got])
     }
 

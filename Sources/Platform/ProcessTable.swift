@@ -24,6 +24,9 @@ public enum ProcessTable {
         }
 
         public var name: Name { Name(pid: pid, startTime: startTime) }
+
+        /// A process stays the same when it wakes up, or gets another parent.
+        public static func == (one: Entry, other: Entry) -> Bool { one.name == other.name }
     }
 
     /// Processes survive `killAll`: they sit in the kernel (state D) or are not ours to end.

@@ -92,6 +92,9 @@ struct ChildProcessTests {
         #expect(entry.parent != getpid())
         #expect(getsid(child.pid) != getsid(0))
         #expect(child.exitIfEnded() == nil)
+        try child.signal(SIGSTOP)
+        waitUntil("it stands still") { ProcessTable.entry(child.pid)?.state == "T" }
+        #expect(ProcessTable.entry(child.pid) == entry, "a process is the same in each state")
         try child.signal(SIGKILL)
         #expect(child.wait(until: inSeconds(20)) == .unknown)
         try child.signal(SIGKILL)

@@ -53,7 +53,7 @@ public enum Processes {
 
     private static func isTrialServer(_ process: Entry) -> Bool {
         let words = ProcessTable.arguments(process.pid) ?? []
-        return words.contains { $0.contains("/trial.") || $0 == "--version" }
+        return words.isEmpty || words.contains { $0.contains("/trial.") || ["--version", "-C"].contains($0) }
     }
 
     /// Whether that very process is still there (dead ones that nobody has reaped are not).
@@ -108,10 +108,23 @@ public enum Processes {
         }
         let below = marks.directory + "/"
         if (link("/proc/\(pid)/cwd") + "/").hasPrefix(below) { return true }
-        if (readText("/proc/\(pid)/environ") ?? "").contains("\(marker)=\(below)") { return true }
+        if hasVariable(pid, beginning: "\(marker)=\(below)") { return true }
         // Our own programs carry the node's paths in their arguments; anybody's editor may do so too.
         let executable = link("/proc/\(pid)/exe")
         return executable.hasPrefix(Claim.prefix) && arguments(pid).contains { $0.contains(below) }
+    }
+
+    /// Compares bytes, since it is asked of all processes of the machine.
+    private static func hasVariable(_ pid: Int32, beginning prefix: String) -> Bool {
+        let variables = readText("/proc/\(pid)/environ") ?? ""
+        return variables.withCString { first in
+            let end = first + variables.utf8.count
+            var variable = first
+            while variable < end, strncmp(variable, prefix, prefix.utf8.count) != 0 {
+                variable += strlen(variable) + 1
+            }
+            return variable < end
+        }
     }
 
     /// The program that a process runs, as a path, also when that file has been replaced since.

@@ -35,11 +35,16 @@ struct SharedMemory {
 
     /// None for a process that has ended meanwhile: the others of its Postgres have what it had.
     private static func mapped(by process: Processes.Entry) -> [String] {
-        let maps = (readText("/proc/\(process.pid)/maps") ?? "").split(separator: "\n")
-        // The path is the last of six fields.
-        return maps.compactMap { line in
-            line.split(separator: " ", maxSplits: 5).last.map { String($0.drop { $0 == " " }) }
-        }.filter { $0.hasPrefix(posixPrefix) }
+        (readText("/proc/\(process.pid)/maps") ?? "").withCString { maps in
+            var (paths, rest) = ([String](), maps)
+            // The path ends its line.
+            while let path = strstr(rest, posixPrefix) {
+                let bytes = UnsafeRawBufferPointer(start: path, count: Int(strcspn(path, "\n")))
+                paths.append(String(decoding: bytes, as: UTF8.self))
+                rest = UnsafePointer(path + bytes.count)
+            }
+            return paths
+        }
     }
 
     struct Segment {

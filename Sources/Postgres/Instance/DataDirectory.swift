@@ -46,7 +46,7 @@ package enum DataDirectory {
                 directory, "it is neither empty nor a Postgres data directory: PG_VERSION is missing")
         }
         let version = try version(instance)
-        let binaries = try rememberedBinaryVersion(instance)
+        let binaries = try binaryVersion(instance)
         // An upgrade or a clone changes both under the marker.
         guard version == binaries || Files.exists(instance.tornMarker) else {
             let bin = instance.binDirectory
@@ -81,21 +81,17 @@ package enum DataDirectory {
 
     private static let lastBinary = Mutex<(stamp: Files.Stamp, version: String)?>(nil)
 
+    /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
+    ///
     /// Runs the program only when its file has changed, since every stop and start asks while clients wait.
-    private static func rememberedBinaryVersion(_ instance: PostgresInstance) throws -> String {
+    package static func binaryVersion(_ instance: PostgresInstance) throws -> String {
         let stamp = Files.stamp(instance.program("postgres"))
         if let last = lastBinary.withLock({ $0 }), last.stamp == stamp { return last.version }
-        let version = try binaryVersion(instance)
-        lastBinary.withLock { $0 = stamp.map { ($0, version) } }
-        return version
-    }
-
-    /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
-    package static func binaryVersion(_ instance: PostgresInstance) throws -> String {
         let text = try instance.run("postgres", ["--version"], timeout: .seconds(10))
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)/#) else {
             throw PostgresError.refused("postgres --version", "it says '\(text)'")
         }
+        lastBinary.withLock { $0 = stamp.map { ($0, String(match.1)) } }
         return String(match.1)
     }
 
