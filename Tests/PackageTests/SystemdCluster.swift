@@ -98,7 +98,8 @@ final class SystemdCluster {
     static func package(
         into directory: String, version: String? = nil, format: String = "debian", name: String = "matriarch"
     ) throws -> String {
-        let variables = version.map { ["VERSION": $0] } ?? [:]
+        var variables = ["DPKG_DEB_COMPRESSOR_LEVEL": "1"]
+        variables["VERSION"] = version
         let outcome = try Tool.attempt(
             ["\(SourceTree.root)/packaging/\(format)/build", BuiltPrograms.directory, directory, name],
             environment: variables, within: .seconds(600))

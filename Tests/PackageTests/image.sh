@@ -5,8 +5,8 @@ set -eu
 store=$1
 release=${2:-12}
 case $release in
-    12) suite=bookworm postgres=15 ;;
-    13) suite=trixie postgres=17 ;;
+    12) suite=bookworm postgres=15 llvm=14 ;;
+    13) suite=trixie postgres=17 llvm=19 ;;
 esac
 image=$store/debian-$release-$(sha256sum "$0" | cut -c 1-8)
 mkdir -p "$store"
@@ -20,8 +20,10 @@ if [ ! -d "$image" ]; then
     echo 'APT::Get::Assume-Yes "true";' > "$new/etc/apt/apt.conf.d/tests"
     echo force-unsafe-io > "$new/etc/dpkg/dpkg.cfg.d/tests"
     cp /etc/resolv.conf "$new/etc/"
-    chroot "$new" apt-get clean
     chroot "$new" apt-get update >&2
+    # Only PostgreSQL's packages want these, and unpacking them is half of its installation.
+    DEBIAN_FRONTEND=noninteractive chroot "$new" apt-get install "libllvm$llvm" perl >&2
+    chroot "$new" apt-get clean
     chroot "$new" apt-get install --download-only postgresql "postgresql-$postgres-cron" pgbackrest ca-certificates \
         libmicrohttpd12 libyaml-0-2 libpq5 libssl3 libsystemd0 python3-apt rpm >&2
     chroot "$new" sh -c 'cd /var/cache/apt/archives && apt-get download tini' >&2

@@ -4,9 +4,10 @@ import os
 import time
 from functools import cached_property
 
+from idleness import Idleness
 from job import IS_ROOT, Job, stop, test_names
 from ledger import Ledger
-from stage import COMPUTES, SHARES_PER_CORE, Stage, filters
+from stage import COMPUTES, SHARES_PER_CORE, SHARES_PER_IDLE_CORE, Stage, filters
 
 CORES = len(os.sched_getaffinity(0))
 
@@ -19,6 +20,7 @@ class Schedule:
         self.stages = stages
         self.only = only.lower()
         self.began = time.monotonic()
+        self.idleness = Idleness()
         self.finished: list[Job] = []
         self.running: list[Job] = []
         # The jobs that have not begun, of each stage whose turn has come.
@@ -50,6 +52,7 @@ class Schedule:
                 ]
                 if stage.note and self.queues[stage.name]:
                     print(f"        {stage.name}: {stage.note}", flush=True)
+        self.idleness.look()
         times = self.ledger.times if self.ledger else {}
         waiting = [
             job for stage in self.stages for job in self.queues.get(stage.name, [])
@@ -61,6 +64,7 @@ class Schedule:
                 self.queues[job.stage.name].remove(job)
                 self.running.append(job)
                 job.start()
+                self.idleness = Idleness()
         return bool(self.running)
 
     def _finish(self, job: Job) -> None:
@@ -133,8 +137,8 @@ class Schedule:
         # Without root there are no namespaces, and two clusters would want the same addresses.
         if not IS_ROOT and stage.tests and any(job.tests for job in others):
             return False
+        shares = SHARES_PER_IDLE_CORE if self.idleness.has_room else SHARES_PER_CORE
         return (
             not others
-            or sum(job.stage.share for job in others) + stage.share
-            <= CORES * SHARES_PER_CORE
+            or sum(job.stage.share for job in others) + stage.share <= CORES * shares
         )

@@ -11,6 +11,7 @@ from declared import described
 # computes: it runs under SCHED_IDLE, on what the others leave.
 COMPUTES = 0
 SHARES_PER_CORE = 3
+SHARES_PER_IDLE_CORE = 5
 
 
 class Split(Enum):

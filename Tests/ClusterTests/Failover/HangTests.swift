@@ -10,7 +10,9 @@ extension RealPostgres {
         .requiresCluster)
     struct HangTests {
         /// Rows 60, 62 and 9, in that order.
-        @Test("Full and refusing are alarms; a postmaster that is stopped is ended and another takes over")
+        @Test(
+            "Full and refusing are alarms; a postmaster that is stopped is ended and another takes over",
+            .tags(.slow))
         func postmaster() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

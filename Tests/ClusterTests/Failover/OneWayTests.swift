@@ -7,7 +7,8 @@ extension RealPostgres {
     struct OneWayTests {
         // row 18
         @Test(
-            "Each direction between each two of three is cut in turn: same primary, same term, writes go on")
+            "Each direction between each two of three is cut in turn: same primary, same term, writes go on",
+            .tags(.slow))
         func everyDirection() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

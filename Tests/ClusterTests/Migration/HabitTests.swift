@@ -5,7 +5,7 @@ import Testing
 extension RealPostgres {
     @Suite("Habits from Patroni and repmgr", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
     struct HabitTests {
-        @Test("Their commands work, /config has no secret, and a switchover waits for its time")
+        @Test("Their commands work, /config has no secret, and a switchover waits for its time", .tags(.slow))
         func story() throws {
             try Arena.trial { cluster, trial in
                 let first = try cluster.primary()

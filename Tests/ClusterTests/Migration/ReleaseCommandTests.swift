@@ -9,7 +9,9 @@ extension RealPostgres {
             "host all ann all reject\nhostssl all bob all scram-sha-256\n"
             + "host all bob all reject\nhost all all all scram-sha-256"
 
-        @Test("A released cluster replicates as plain Postgres, with its settings, logins and rows")
+        @Test(
+            "A released cluster replicates as plain Postgres, with its settings, logins and rows",
+            .tags(.slow))
         func release() throws {
             let cluster = try Arena.makeCluster()
             try cluster.story(once: .counted(2)) {

@@ -12,7 +12,8 @@ extension RealPostgres {
     struct RuleChangeTests {
         private static let environment = ProcessInfo.processInfo.environment
 
-        @Test("A stranger never passes for a member when the line for the members comes or goes")
+        @Test(
+            "A stranger never passes for a member when the line for the members comes or goes", .tags(.slow))
         func membersLine() throws {
             let wrong = try RuleStage.play { stage in
                 for without in [RuleSet.passwords, nil] {

@@ -20,7 +20,9 @@ extension RealPostgres {
             try bear([try #require(trigger)] + kinds.filter { !$0.description.contains("trigger") })
         }
 
-        @Test("Without postgres and template1 the agents use a database of their own, and block nobody")
+        @Test(
+            "Without postgres and template1 the agents use a database of their own, and block nobody",
+            .tags(.slow))
         func noUsualDatabase() throws {
             try Arena.trial(on: Arena.makeCluster(database: "app"), once: .counted(2)) { cluster, trial in
                 let primary = try cluster.primary()
@@ -46,7 +48,7 @@ extension RealPostgres {
             }
         }
 
-        @Test("A subscription with default settings loses no row in a failover")
+        @Test("A subscription with default settings loses no row in a failover", .tags(.slow))
         func subscription() throws {
             let cluster = try Arena.makeCluster(spares: 1, settings: ["synchronous_mode": "quorum_strict"])
             try Arena.trial(on: cluster, once: .counted(2)) { cluster, _ in

@@ -4,7 +4,7 @@ import Testing
 
 extension RealPostgres {
     @Suite("Settings of the whole cluster", .requiresCluster) struct SettingsTests {
-        @Test("A setting reaches every member; what one would refuse changes nothing")
+        @Test("A setting reaches every member; what one would refuse changes nothing", .tags(.slow))
         func postgres() throws {
             try Arena.trial { cluster, trial in
                 let primary = try cluster.primary()

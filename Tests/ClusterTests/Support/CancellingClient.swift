@@ -25,8 +25,9 @@ struct CancellingClient: CustomStringConvertible {
         try Machine().write(settings, to: room.file("openssl.cnf"))
         let library = try PostgresInstallation.chosen().bin + "/../lib/libpq.so.5"
         let said = try Tool.run([
-            "env", "OPENSSL_CONF=\(room.file("openssl.cnf"))", "python3", "-c", Self.program, manner, library,
-            endpoint.address, other.address, endpoint.user, endpoint.password, sql, event,
+            "env", "OPENSSL_CONF=\(room.file("openssl.cnf"))", "/usr/bin/python3", "-Sc", Self.program,
+            manner,
+            library, endpoint.address, other.address, endpoint.user, endpoint.password, sql, event,
         ])
         return withExtendedLifetime(room) { String(said.dropLast()) }
     }

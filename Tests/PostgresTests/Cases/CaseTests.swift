@@ -11,7 +11,7 @@ import Testing
         try script.run(play.perform)
     }
 
-    @Test(.requiresPostgres) func realPostgresAnswersAsWritten() async {
+    @Test(.requiresPostgres, .tags(.slowOnPostgres)) func realPostgresAnswersAsWritten() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 for script in Script.all(in: "../Scripts") {

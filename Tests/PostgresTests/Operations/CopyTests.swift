@@ -9,7 +9,7 @@ import Testing
 @testable import Supervision
 
 /// Making and replacing data directories, on real Postgres (protocol: Bootstrap, Rejoining).
-@Suite(.serialized) struct CopyTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct CopyTests {
     @Test(.requiresPostgres) func aCopyKeepsTheOldDirectoryAndRefusesAForeignSystem() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

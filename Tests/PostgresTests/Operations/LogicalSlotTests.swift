@@ -5,7 +5,7 @@ import Testing
 @testable import Postgres
 @testable import Supervision
 
-@Suite struct LogicalSlotTests {
+@Suite(.tags(.slowOnPostgres)) struct LogicalSlotTests {
     @Test(.requiresPostgres) func aCopyDecodesWhatWasRunningWhenItWasMadeAndAnUnprovenOneIsDropped() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

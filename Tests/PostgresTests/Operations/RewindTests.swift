@@ -9,7 +9,7 @@ import Testing
 @testable import Supervision
 
 /// Taking a diverged directory back (protocol: Rejoining), on real Postgres.
-@Suite(.serialized) struct RewindTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct RewindTests {
     @Test(.requiresPostgres) func aFormerPrimaryIsRewoundAndWhatItGaveUpIsKept() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

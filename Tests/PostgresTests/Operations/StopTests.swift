@@ -9,7 +9,7 @@ import Testing
 @testable import Supervision
 
 /// Stopping Postgres although somebody does not want to, and foreign hands, on real Postgres.
-@Suite(.serialized) struct StopTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct StopTests {
     @Test(.requiresPostgres) func aHungArchiverAndAFrozenStandbyHoldUpNoStopAndNothingIsLost() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

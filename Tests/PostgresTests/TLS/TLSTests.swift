@@ -9,7 +9,7 @@ import Testing
 @testable import Supervision
 
 /// The setting `tls` on real Postgres.
-@Suite(.requiresPostgres, .requiresTools("openssl")) struct TLSTests {
+@Suite(.tags(.slowOnPostgres), .requiresPostgres, .requiresTools("openssl")) struct TLSTests {
     @Test func neighbouringStagesReplicateAndOnlyTheLastRefusesAPassword() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

@@ -7,7 +7,7 @@ import Testing
 @testable import Postgres
 @testable import Supervision
 
-@Suite(.serialized) struct ClosedStandbyTests {
+@Suite(.tags(.slowOnPostgres), .serialized) struct ClosedStandbyTests {
     /// `b` becomes a standby of `a` and is started anew in the middle of a batch with many savepoints.
     private static func close(_ b: Instance, of a: Instance, withPiece: Bool = false) throws -> (
         batch: Connection, end: LSN
