@@ -21,6 +21,13 @@ import Testing
         #expect(hearing([0, 0]).verdict(on: 7200) == .disputed(ahead: 7200, of: "pg0"))
     }
 
+    @Test func aMemberThatWasAloneAsksAgainBeforeItJudgesAStep() {
+        var agreement = hearing([])
+        #expect(agreement.verdict(on: 7200) == .unknown)
+        agreement.heard([("pg2", 0)], own: 7200, at: .zero + .seconds(1))
+        #expect(agreement.verdict(on: 7200) == .disputed(ahead: 7200, of: "pg2"))
+    }
+
     @Test func aLoneMemberBelievesAStepThatLasts() {
         var agreement = hearing([])
         for seconds in [1000, 1599] {

@@ -8,7 +8,7 @@ public import Consensus
 public struct ClockAgreement: Sendable {
     public enum Verdict: Hashable, Sendable {
         case agreed
-        /// No majority has answered yet.
+        /// No majority has answered yet; or this member was alone, and has not asked since its clock was set.
         case unknown
         /// By so many seconds this clock is ahead of another member's.
         case disputed(ahead: Int64, of: MemberID)
@@ -45,7 +45,9 @@ public struct ClockAgreement: Sendable {
     /// One clock against one is a dispute too: nobody knows which is right.
     public func verdict(on own: Int64) -> Verdict {
         guard let others else { return .unknown }
-        if others.isEmpty { return Self.agree(own, believed) ? .agreed : .stepped(by: own - believed) }
+        if others.isEmpty, !Self.agree(own, believed) {
+            return steppedAt == nil ? .unknown : .stepped(by: own - believed)
+        }
         let differing = others.filter { !Self.agree(own, $0.offset) }
         guard 2 * differing.count > others.count, let first = differing.first else { return .agreed }
         return .disputed(ahead: own - first.offset, of: first.member)
