@@ -99,7 +99,7 @@ extension RealPostgres {
                 try shop.run("create unlogged table carts as select 1 id")
                 try shop.run("create unlogged table vacant (id int)")
                 // Only collations of ICU have a version on every machine, and not each build has ICU.
-                let hasICU = try shop.value("select bool_or(collprovider = 'i') from pg_collation") == "t"
+                let hasICU = try shop.value("select 1 from pg_collation where collname = 'en-x-icu'") == "1"
                 if hasICU {
                     try shop.run("create collation old (provider = icu, locale = 'en', version = '1')")
                     try shop.run("create table names (name text collate old)")

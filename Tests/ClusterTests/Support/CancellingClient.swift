@@ -26,8 +26,7 @@ struct CancellingClient: CustomStringConvertible {
         let library = try PostgresInstallation.chosen().bin + "/../lib/libpq.so.5"
         let said = try Tool.run([
             "env", "OPENSSL_CONF=\(room.file("openssl.cnf"))", "/usr/bin/python3", "-Sc", Self.program,
-            manner,
-            library, endpoint.address, other.address, endpoint.user, endpoint.password, sql, event,
+            manner, library, endpoint.address, other.address, endpoint.user, endpoint.password, sql, event,
         ])
         return withExtendedLifetime(room) { String(said.dropLast()) }
     }
