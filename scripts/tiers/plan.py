@@ -502,13 +502,13 @@ def gate(seed: int) -> list[Stage]:
         "moving",
         "minor versions",
         "clients",
-        "sessions",
         "backup faults",
     )
     once = [
         operated_nemesis(5, seed),
         drawn(regions, 0, *OTHER_MAJORS),
         *(stages[name] for name in on_default),
+        replace(stages["sessions"], without=tagged("clients")),
         drawn(replace(upgrade, after=(*upgrade.after, "fetch 17")), 0, 14),
         stages["upgrade on 17"],
         drawn(slow_clusters, 0, *OTHER_MAJORS),

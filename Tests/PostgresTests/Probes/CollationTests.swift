@@ -20,7 +20,9 @@ struct CollationTests {
                 }
                 #expect(try findings() == [])
                 // Only collations of ICU have a version on every machine, and not each build has ICU.
-                guard try a.sql("select bool_or(collprovider = 'i') from pg_collation") == "t" else { return }
+                guard try a.sql("select bool_or(collname = 'en-x-icu') from pg_collation") == "t" else {
+                    return
+                }
                 for statement in [
                     "create collation public.old (provider = icu, locale = 'en', version = '1')",
                     "create table public.names (id int, name text collate public.old, plain text)",
