@@ -118,6 +118,30 @@ struct ReplyHoldTests {
         #expect(try talk.client.receiveToEnd() == [])
     }
 
+    /// Its client would send the next statement just when the second hold looks for sessions that run one.
+    @Test func aHeldReplyOutlastsOverlappingHoldsButNotAnEndlessRow() throws {
+        func hold() throws -> Wire {
+            let asking = try far.connect()
+            try asking.send(HoldRequest(epoch: 1, mark: 5).bytes)
+            #expect(try asking.receive(1) == [HoldRequest.holding])
+            return asking
+        }
+        let talk = try session(far)
+        var last = try hold()
+        let sentAt = BootClock.now()
+        try talk.server.send([1])
+        #expect(try far.question().1.subject == .copies)
+        while talk.client.isQuiet(milliseconds: 100), sentAt.elapsed < .seconds(60) {
+            let next = try hold()
+            try last.send([ReplyHold.Outcome.login.rawValue])
+            last = next
+        }
+        #expect(sentAt.elapsed >= Limit.furtherHolds)
+        try #require(!talk.client.isQuiet(milliseconds: 0))
+        #expect(try talk.client.receive(1) == [1])
+        withExtendedLifetime(last) {}
+    }
+
     @Test func aRequestUnderAnotherEpochHoldsNothing() throws {
         let talk = try session(far)
         let asking = try far.connect()

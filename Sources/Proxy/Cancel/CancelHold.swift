@@ -23,8 +23,9 @@ struct HeldReply {
     let number: UInt64
     /// The epoch of the primary that knows whether the reply is replicated.
     let epoch: UInt64
-    /// The holds that had begun when it was read and have not ended.
+    /// The holds that it waits for.
     var holds: Set<UInt64>
+    let readAt = BootClock.now()
 }
 
 /// A session's connection to a server, by its two ends.

@@ -56,6 +56,10 @@ extension Worker {
         loop.post { [self] in
             for session in sessions.values where session.canBeCancelled(at: primary.address) {
                 session.holds[id] = primary.epoch
+                // A reply that went on during this hold would bring a statement, which counts as touched.
+                if let reply = session.heldReply, reply.readAt.elapsed < Limit.furtherHolds {
+                    session.heldReply?.holds.insert(id)
+                }
             }
             done(())
         }

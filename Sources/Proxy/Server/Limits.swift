@@ -67,6 +67,8 @@ enum Limit {
     static let hold = cancel * 4
     /// While commits are stalled, a cancel inside TLS waits so long for other sessions' statements to end.
     static let quieting = Duration.milliseconds(250)
+    /// For this long a held reply also waits for the holds that begin later. A row of logins can't starve it.
+    static let furtherHolds = Duration.seconds(3)
     static let servedHolds = 256
     /// Connections to the control socket; agents, and people who ask for the state.
     static let controlConnections = 16
