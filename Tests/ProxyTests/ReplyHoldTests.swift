@@ -142,6 +142,24 @@ struct ReplyHoldTests {
         withExtendedLifetime(last) {}
     }
 
+    @Test func aProxyThatWasLateOnceCountsWhenItHoldsAgain() throws {
+        let peer = try Backend()
+        try near.route(address: backend.address, peers: [peer.address])
+        for isInTime in [false, true] {
+            let opening = try session(near, TLSRecords.handshake)
+            try opening.client.send(Self.ambiguous)
+            try answer(near, .mark, .marked(5, hosts: ["127.0.0.1"]))
+            let request = try peer.accept()
+            _ = try request.receive(HoldRequest.length)
+            guard isInTime else {
+                #expect(try request.receiveToEnd() == [ReplyHold.Outcome.login.rawValue])
+                continue
+            }
+            try request.send([HoldRequest.holding])
+            #expect(try opening.server.receive(Self.ambiguous.count) == Self.ambiguous)
+        }
+    }
+
     @Test func aRequestUnderAnotherEpochHoldsNothing() throws {
         let talk = try session(far)
         let asking = try far.connect()

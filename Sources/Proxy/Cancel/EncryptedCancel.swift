@@ -15,7 +15,8 @@ final class EncryptedCancel: @unchecked Sendable {
     private let giveUpAt = BootClock.now() + Limit.cancel
     private var hold: ReplyHold?
     private var peers: [PeerHold] = []
-    private var isOver = false
+    /// The packet is neither delivered nor given up.
+    private var isWaiting = true
     private var laterMark: UInt64?
 
     private var cancelHandler: CancelHandler { worker.cancelHandler }
@@ -39,7 +40,7 @@ final class EncryptedCancel: @unchecked Sendable {
 
     func end(_ outcome: ReplyHold.Outcome) {
         cancelHandler.loop.post { [self] in
-            isOver = true
+            isWaiting = false
             hold?.end(outcome, since: laterMark)
             for peer in peers { peer.end(outcome, since: laterMark) }
             (hold, peers) = (nil, [])
@@ -62,24 +63,25 @@ final class EncryptedCancel: @unchecked Sendable {
     }
 
     private func holdEverywhere(_ mark: UInt64, _ addresses: [SocketAddress], clientHosts: [String]?) {
-        var (left, isComplete) = (addresses.count + 1, true)
-        func count(isSafe: Bool) {
-            (left, isComplete) = (left - 1, isComplete && isSafe)
-            guard left == 0, !isOver else { return }
-            if isComplete { deliverOnceQuiet() } else { deliverOnceReplicated() }
+        var (unanswered, unheld) = (Set(0...addresses.count), Set<Int>())
+        func count(_ proxy: Int, isSafe: Bool) {
+            let (isFirst, isLate) = (unanswered.remove(proxy) != nil, unheld.remove(proxy) != nil)
+            if !isSafe { unheld.insert(proxy) }
+            guard unanswered.isEmpty, isWaiting, isFirst || isLate else { return }
+            if unheld.isEmpty { deliverOnceQuiet() } else if isFirst { deliverOnceReplicated() }
         }
         let request = HoldRequest(epoch: primary.epoch, mark: mark)
         hold = ReplyHold(cancelHandler: cancelHandler, primary: primary, mark: mark)
-        hold?.begin { count(isSafe: true) }
+        hold?.begin { count(addresses.count, isSafe: true) }
         let hasAliases = clientHosts?.contains { SocketAddress(host: $0, port: 0)?.isAlias == true } ?? true
-        peers = addresses.map { address in
+        peers = addresses.enumerated().map { index, address in
             // The sessions of a proxy on a loopback address come from 127.0.0.1, whichever address it has.
             // Those that come from an alias belong to the proxy beside the primary.
             let hasSessions =
                 address.isLoopback || hasAliases && address.host == primary.address.host
                 || clientHosts?.contains(address.host) ?? true
             return PeerHold(request, to: address, cancelHandler: cancelHandler) { answer in
-                count(isSafe: answer == .holding || answer == .absent && !hasSessions)
+                count(index, isSafe: answer == .holding || answer == .absent && !hasSessions)
             }
         }
     }
@@ -90,8 +92,10 @@ final class EncryptedCancel: @unchecked Sendable {
         // Commits that are only slow close no session, and logins should not wait for them.
         if finding == .likelyLogin, cancelHandler.replicatedAt.elapsed < Limit.answer { return deliver() }
         var go: ((UInt64?) -> Void)? = { [self] mark in
+            // A mark from after the delivery would miss what the cancel has done.
+            guard isWaiting else { return }
             laterMark = mark
-            if !isOver { deliver() }
+            deliver()
         }
         let (control, epoch) = (cancelHandler.control, primary.epoch)
         control?.ask(ProxyQuestion(epoch: epoch, .copies)) { if $0 == .copied { go.take()?(nil) } }
@@ -110,11 +114,14 @@ final class EncryptedCancel: @unchecked Sendable {
         ask(.copies) { [self] _ in deliver() }
     }
 
-    private func deliver() { worker.deliverFirstPacket(of: session, isWatched: hold != nil) }
+    private func deliver() {
+        isWaiting = false
+        worker.deliverFirstPacket(of: session, isWatched: hold != nil)
+    }
 
     private func ask(_ subject: ProxyQuestion.Subject, _ answered: @escaping (ProxyAnswer) -> Void) {
         cancelHandler.ask(ProxyQuestion(epoch: primary.epoch, subject), until: giveUpAt) { [self] answer in
-            if isOver { return }
+            guard isWaiting else { return }
             if let answer { return answered(answer) }
             cancelHandler.complainOfEncryptedCancel()
             worker.end(session)

@@ -34,8 +34,8 @@ final class PeerHold {
     private var connection: Int32?
     private var ending: [UInt8]?
 
-    /// - Parameter answered: called once. A proxy that did not answer the last request in time is not waited
-    ///   for, so that a dead machine does not slow down each login.
+    /// - Parameter answered: a proxy that did not answer the last request in time is first told as absent,
+    ///   so that a dead machine does not slow down each login. Its answer to this one follows.
     init(
         _ request: HoldRequest, to address: SocketAddress, cancelHandler: CancelHandler,
         answered: @escaping (Answer) -> Void
@@ -45,7 +45,7 @@ final class PeerHold {
             tell(.absent)
             return
         }
-        if cancelHandler.silentPeers.contains(address) { tell(.absent) }
+        if cancelHandler.silentPeers.contains(address) { answered(.absent) }
         let deadline = BootClock.now() + Limit.answer
         cancelHandler.loop.once(fd, .write, until: deadline) { [self] isReady in
             guard isReady, (try? Sockets.write(fd, request.bytes)) == .bytes(HoldRequest.length) else {
