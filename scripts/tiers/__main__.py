@@ -15,7 +15,7 @@ from ledger import Ledger, fingerprint
 from reaper import go_on_under_a_reaper
 from report import conclude
 from schedule import Schedule
-from stage import Stage
+from stage import Stage, is_named
 
 USAGE_EXIT = 64
 
@@ -33,9 +33,7 @@ def with_prerequisites(stages: list[Stage]) -> list[Stage]:
 
 def narrowed(stages: list[Stage], word: str) -> list[Stage]:
     """Without the commands that the word does not name. The schedule narrows the tests, once they are built."""
-    kept = [
-        stage for stage in stages if stage.tests or word.lower() in stage.name.lower()
-    ]
+    kept = [stage for stage in stages if stage.tests or is_named(stage.name, word)]
     gone = {stage.name for stage in stages} - {stage.name for stage in kept}
     return [
         replace(stage, after=tuple(name for name in stage.after if name not in gone))

@@ -7,7 +7,14 @@ from functools import cached_property
 from idleness import Idleness
 from job import IS_ROOT, Job, stop, test_names
 from ledger import Ledger
-from stage import COMPUTES, SHARES_PER_CORE, SHARES_PER_IDLE_CORE, Stage, filters
+from stage import (
+    COMPUTES,
+    SHARES_PER_CORE,
+    SHARES_PER_IDLE_CORE,
+    Stage,
+    filters,
+    is_named,
+)
 
 CORES = len(os.sched_getaffinity(0))
 
@@ -18,7 +25,7 @@ class Schedule:
     def __init__(self, stages: list[Stage], only: str, ledger: Ledger | None) -> None:
         self.ledger = ledger
         self.stages = stages
-        self.only = only.lower()
+        self.only = only
         self.began = time.monotonic()
         self.idleness = Idleness()
         self.finished: list[Job] = []
@@ -119,8 +126,8 @@ class Schedule:
         if stage.command:
             return [Job(stage, stage.name)]
         chosen = stage.select(self.names)
-        if self.only not in stage.name.lower():
-            chosen = [name for name in chosen if self.only in name.lower()]
+        if not is_named(stage.name, self.only):
+            chosen = [name for name in chosen if is_named(name, self.only)]
         jobs = []
         for key, tests in stage.groups(chosen).items():
             major = stage.major(key, self.ledger.seed if self.ledger else 0)

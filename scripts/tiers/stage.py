@@ -119,3 +119,8 @@ def filters(chosen: list[str], names: list[str]) -> list[str]:
         )
 
     return sorted({"^" + re.escape(widest(test)) for test in chosen})
+
+
+def is_named(name: str, only: str) -> bool:
+    """Whether the name holds one of the words of `ONLY`, which bars divide."""
+    return any(word in name.lower() for word in only.lower().split("|"))
