@@ -47,7 +47,7 @@ demo-regions: demo-programs  ## nine nodes in five regions on this machine: the 
 	$(BIN)/matriarch-lab demo --regions
 
 # docs/internals/testing.md says what is in which tier.
-check: postgres      ## lint and the suites that need no cluster; ONLY=word narrows it, PG_MAJOR=18
+check: postgres      ## lint and the suites that need no cluster; ONLY='word|word' narrows it, PG_MAJOR=18
 	@$(TIERS) check --only '$(ONLY)'
 
 test: postgres       ## what CI runs, as root: those, real clusters, the package, the simulator and a short nemesis
@@ -98,6 +98,7 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 
 bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idle cost beside the last release, or AGAINST=COMMIT
 	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
+	$(if $(filter large,$(PART)),scripts/dependencies compare && scripts/patroni && tini -s --) \
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 	$(if $(PART),,@$(TIERS) test-long --part figures)
 

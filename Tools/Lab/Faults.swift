@@ -23,6 +23,12 @@ extension ClusterNode {
         return found
     }
 
+    /// The child of the postmaster that has this in its title.
+    public func postgresProcess(_ title: String) -> Processes.Entry? {
+        let children = (try? process(.postmaster)).flatMap { try? ProcessTable.children(of: $0.pid) }
+        return children?.first { ProcessTable.title(of: $0.pid).contains(title) }
+    }
+
     /// Signals one part; returns the process that got it.
     @discardableResult
     public func signal(_ number: Int32, _ part: Part) throws -> Processes.Entry {

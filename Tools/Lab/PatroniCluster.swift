@@ -9,6 +9,7 @@ public final class PatroniCluster: Rival {
         /// `synchronous_mode`: false, true or quorum.
         public var synchronousMode = "false"
         public var isStrict = false
+        public var parameters: [String: String] = [:]
         /// Data that Patroni did not create may have another role for replication.
         public var replication = (role: "replicator", password: LabSecrets.replicationPassword)
 
@@ -27,6 +28,13 @@ public final class PatroniCluster: Rival {
             var settings = Settings()
             (settings.ttl, settings.loopWait, settings.retryTimeout) = (20, 1, 3)
             settings.isEager = true
+            return settings
+        }
+
+        /// As `quick`, and no acknowledged write is lost.
+        public static var safest: Settings {
+            var settings = quick
+            (settings.synchronousMode, settings.isStrict) = ("quorum", true)
             return settings
         }
     }
@@ -59,6 +67,9 @@ public final class PatroniCluster: Rival {
     /// - Parameter data: a data directory that Patroni takes over; nil for the machine's own.
     public func start(_ member: Int, data: String? = nil) throws {
         let machine = machines.all[member]
+        let parameters =
+            settings.parameters.map { "\($0): \($1)" }
+            + (settings.isEager ? ["wal_retrieve_retry_interval: 100ms"] : [])
         try machine.write(
             try Checkout.read("benchmarks/compare/patroni.yml"),
             [
@@ -68,7 +79,7 @@ public final class PatroniCluster: Rival {
                 "TTL": "\(settings.ttl)", "LOOP": "\(settings.loopWait)",
                 "RETRY": "\(settings.retryTimeout)",
                 "START": settings.isEager ? "primary_start_timeout: 0" : "",
-                "PARAMETERS": settings.isEager ? "parameters: {wal_retrieve_retry_interval: 100ms}" : "",
+                "PARAMETERS": "parameters: {\(parameters.joined(separator: ", "))}",
                 "SYNCHRONOUS": settings.synchronousMode, "STRICT": "\(settings.isStrict)",
                 "PASSWORD": LabSecrets.operatorPassword,
                 "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,
@@ -81,7 +92,8 @@ public final class PatroniCluster: Rival {
     /// Runs `patronictl`.
     @discardableResult
     public func control(_ words: [String], on member: Int = 0) throws -> String {
-        try machines.all[member].run([programs + "/patronictl", "-c", configuration(of: member)] + words)
+        try machines.all[member].run(
+            [programs + "/patronictl", "-c", configuration(of: member)] + words, within: .seconds(600))
     }
 
     /// Waits until commits wait for a standby.
@@ -111,9 +123,11 @@ public final class PatroniCluster: Rival {
     }
 
     public func switchOver(from member: Int) throws {
-        // It ends with 0 also when it finds no candidate, as before a standby has become synchronous.
+        // It ends with 0 also when it finds no candidate, as before a standby has become synchronous, and
+        // when it gives up waiting for a switchover that goes on.
         try until("Patroni switches over", within: .seconds(60)) {
-            try control(["switchover", "--force"], on: member).contains("Successfully switched over")
+            let said = try control(["switchover", "--force"], on: member)
+            return said.contains("Successfully switched over") || said.contains("status unknown")
         }
     }
 }

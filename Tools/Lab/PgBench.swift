@@ -24,8 +24,11 @@ public enum PgBench {
     }
 
     /// Makes the tables that its own transactions need, of a hundred thousand rows each time `scale`.
-    public static func prepare(_ endpoint: Endpoint, scale: Int) throws {
-        let outcome = try attempt(endpoint, ["-i", "-q", "-s", String(scale)], within: .seconds(300))
+    ///
+    /// - Parameter steps: its `--init-steps`.
+    public static func prepare(_ endpoint: Endpoint, scale: Int, steps: String = "dtgvp") throws {
+        let words = ["-i", "-q", "-I", steps, "-s", String(scale)]
+        let outcome = try attempt(endpoint, words, within: .seconds(300 + 10 * scale))
         if outcome.status != 0 { throw LabError("pgbench -i: \(outcome.error)") }
     }
 
@@ -53,7 +56,9 @@ public enum PgBench {
         _ endpoint: Endpoint, _ options: [String], within limit: Duration
     ) throws -> Tool.Outcome {
         // A machine that has lost its power sends no reset.
-        let database = "dbname=postgres keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
+        let database =
+            "dbname=\(endpoint.database) keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
+            + endpoint.parameters.map { " \($0)=\($1)" }.joined()
         let place = ["-h", endpoint.address, "-p", String(endpoint.port), "-U", endpoint.user, database]
         return try Tool.attempt(
             ["\(try Machine().postgresBin)/pgbench"] + options + place,

@@ -1,36 +1,31 @@
-internal import Platform
-internal import Synchronization
-
 /// pgbench's own transactions at a fixed rate, which by default leaves most of a small machine to the
 /// cluster.
 ///
 /// pgbench ends when its sessions do, so it is started again and again, at each endpoint in turn. A run that
 /// fails is no finding: the tables tell what was done. `PgBench.prepare` makes them.
 public final class SteadyLoad: Sendable {
-    private let hasEnded = Atomic(false)
-    private let thread = Mutex<Thread?>(nil)
+    private let routine: Routine
 
     /// Begins at once, and goes on until `stop`.
-    public init(through endpoints: [Endpoint], perSecond: Int = 50, clients: Int = 4) throws {
-        let pace = ["--rate", String(perSecond)]
-        let started = try Thread.start(name: "pgbench") { [self] in
-            var failures = 0
-            for turn in 0... {
-                if hasEnded.load(ordering: .relaxed) { return }
-                let endpoint = endpoints[turn % endpoints.count]
-                let result = try? PgBench.run(endpoint, pace, clients: clients, for: .seconds(10))
-                failures = result == nil ? failures + 1 : 0
-                if failures >= endpoints.count { pause(.milliseconds(200)) }
-            }
+    public convenience init(through endpoints: [Endpoint], perSecond: Int = 50, clients: Int = 4) throws {
+        try self.init(
+            through: endpoints, ["--rate", String(perSecond)], clients: clients, runs: .seconds(10))
+    }
+
+    /// - Parameter length: of one run, after which all clients log in anew.
+    public init(through endpoints: [Endpoint], _ options: [String], clients: Int, runs length: Duration)
+        throws
+    {
+        routine = try Routine("pgbench", state: (turn: 0, failures: 0)) { state in
+            let endpoint = endpoints[state.turn % endpoints.count]
+            let result = try? PgBench.run(endpoint, options, clients: clients, for: length)
+            state = (state.turn + 1, result == nil ? state.failures + 1 : 0)
+            if state.failures >= endpoints.count { pause(.milliseconds(200)) }
         }
-        thread.withLock { $0 = started }
     }
 
     /// Waits for the last run.
-    public func stop() {
-        hasEnded.store(true, ordering: .relaxed)
-        thread.withLock { $0.take() }?.join()
-    }
+    public func stop() { routine.stop() }
 
     /// How many transactions there have been.
     public static func count(at endpoint: Endpoint) throws -> Int? {

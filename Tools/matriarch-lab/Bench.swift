@@ -22,6 +22,7 @@ struct Bench {
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
         case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions, promotion, repository
+        case large, databases
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -32,6 +33,7 @@ struct Bench {
     private var leases = ["5s", "1s"]
     private var copies = CopyBench()
     private var backups = BackupBench()
+    private var large = LargeBench()
     private var commits = CommitBench()
     /// Only those faults that have it in their name.
     private var wanted = ""
@@ -56,6 +58,10 @@ struct Bench {
                 try builds.add(releaseIn: directory)
                 continue
             }
+            if word == "--product", let key = rest.popFirst() {
+                large.products = large.products.filter { $0.hasPrefix(key) }
+                continue
+            }
             if word == "--fault", let part = rest.popFirst() {
                 wanted = part
                 continue
@@ -67,7 +73,7 @@ struct Bench {
             switch (word, rest.popFirst().flatMap { Int($0) }) {
             case ("--runs", let number?): runs = number
             case ("--idle", let seconds?): idle = .seconds(seconds)
-            case ("--database", let megabytes?): copies.database = megabytes
+            case ("--database", let megabytes?): (copies.database, large.megabytes) = (megabytes, megabytes)
             case ("--backup", let megabytes?): backups.megabytes = megabytes
             default: throw LabError("bench \(Bench.usage), not '\(word)'")
             }
@@ -80,7 +86,7 @@ struct Bench {
 
     private static let usage =
         "takes --runs NUMBER, --fault WORD, --load WORD, --idle SECONDS, --database MB, "
-        + "--backup MB, --against DIRECTORY, --only-releases, and "
+        + "--backup MB, --product WORD, --against DIRECTORY, --only-releases, and "
         + Part.allCases.map { "--only-\($0)" }.joined(separator: ", ")
 
     func run() throws {
@@ -101,6 +107,10 @@ struct Bench {
             case .sessions: try SessionBench(runs: runs).measure()
             case .tuning: try TuningBench(runs: runs).measure()
             case .upgrade: try UpgradeBench(runs: runs).measure()
+            case .large where only == nil:
+                printLine("\nThe large database is left to `make bench PART=large`.")
+            case .large: try large.measure()
+            case .databases: try IdleBench(span: idle, builds: builds).measureManyDatabases()
             case .faults: try runFaults()
             case .idle: try IdleBench(span: idle, builds: builds).measure()
             case .rejoin: try RejoinBench(runs: runs, builds: builds, loads: loads).measure()

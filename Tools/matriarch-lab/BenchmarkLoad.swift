@@ -30,7 +30,12 @@ extension SteadyLoad {
         let timeout = Duration.seconds(300)
         let primary = servers[try servers.onlyPrimary(within: timeout)]
         try PgBench.prepare(primary, scale: scale)
-        // No fault is to meet the bulk load's WAL: all members replay it and write their buffers.
+        try settle(servers, primary: primary, within: timeout)
+        return try SteadyLoad(through: endpoints, perSecond: rate, clients: 8)
+    }
+
+    /// No fault is to meet a bulk load's WAL: all members replay it and write their buffers.
+    static func settle(_ servers: [Endpoint], primary: Endpoint, within timeout: Duration) throws {
         let session = try Session(primary, within: .seconds(10))
         try session.run("checkpoint", within: timeout)
         let end = try session.value("select pg_current_wal_lsn()") ?? ""
@@ -41,6 +46,5 @@ extension SteadyLoad {
             }
             try standby.run("checkpoint", within: timeout)
         }
-        return try SteadyLoad(through: endpoints, perSecond: rate, clients: 8)
     }
 }

@@ -25,14 +25,14 @@ struct IdleBench {
         printLine("\nWhat one node costs, idle for \(span.forPeople) (lease 5s):")
         let plain = try PlainPostgresPair(.replicated, servers: 3)
         defer { withExtendedLifetime(plain) {} }
-        let (ours, floor) = try costs(try Programs.find(), beside: plain.first.process)
+        let (ours, floor) = try costs(.started(try Programs.find()), beside: plain.first.process)
         var table = Table(["", "", "PSS", "CPU of a core", "CPU of its Postgres"])
         for (role, cost) in zip(Self.roles, ours) {
             for program in cost.programs { table.add([role, program.program] + cells(program) + [""]) }
             table.add([role, "together"] + cells(Footprint.sum(cost.programs)) + [percent(cost.postgres)])
         }
         for (name, programs) in builds.released {
-            for (index, cost) in try costs(programs, beside: nil).roles.enumerated() {
+            for (index, cost) in try costs(.started(programs), beside: nil).roles.enumerated() {
                 let (role, ratios) = (
                     Self.roles[index], zip(ours[index].figures, cost.figures).map { $0 / $1 }
                 )
@@ -44,11 +44,37 @@ struct IdleBench {
         printLine("  a plain primary with two standbys: \(percent(floor ?? 0))")
     }
 
+    /// The same cluster while it is empty, and with 500 databases of 400 files each.
+    func measureManyDatabases() throws {
+        let cluster = try Cluster.started(try Programs.find())
+        let primary = try cluster.primary()
+        func figures() throws -> [Double] {
+            let costs = try costs(cluster, beside: nil).roles
+            let began = Moment.current
+            try primary.demand(["status"], within: .seconds(60))
+            return [(Moment.current - began).seconds]
+                + costs.flatMap { $0.figures.dropFirst().map { $0 * 100 } }
+        }
+        // Autovacuum would visit eight databases a second, with or without an agent.
+        try primary.demand(["config", "set", "autovacuum_naptime=1d"], within: .seconds(60))
+        let empty = try figures()
+        let tables = (1...105).map { "create table t\($0) ();" }.joined()
+        try Session(primary.database.to("template1"), within: .seconds(10)).run(tables)
+        _ = try primary.value(of: (1...500).map { "create database d\($0)" })
+        try SteadyLoad.settle(cluster.databaseEndpoints, primary: primary.database, within: .seconds(900))
+        let files = try primary.value("select count(*) from pg_database, pg_ls_dir('base/' || oid)") ?? ""
+        let names = ["status, s"] + Self.roles.flatMap { ["\($0), % of a core", "its Postgres"] }
+        var table = Table(["", "empty", "500 databases, \(files) files", "ratio"])
+        for (name, (few, many)) in zip(names, zip(empty, try figures())) {
+            table.add([name] + [few, many, many / few].map { $0.rounded(toPlaces: 2) })
+        }
+        printLine("\nAn idle cluster, for \(span.forPeople):\n" + table.text)
+    }
+
     /// - Returns: the costs in the order of `roles`, and the share of a core that `plain` took meanwhile.
-    private func costs(_ programs: Programs, beside plain: Processes.Entry?) throws -> (
+    private func costs(_ cluster: Cluster, beside plain: Processes.Entry?) throws -> (
         roles: [Cost], plain: Double?
     ) {
-        let cluster = try Cluster.started(programs)
         let primary = try cluster.primary()
         let nodes = [primary, cluster.others(than: primary)[0]]
         pause(Self.settling)
@@ -58,7 +84,6 @@ struct IdleBench {
         let before = try servers.map(Footprint.familySeconds)
         let measured = try Footprint.measure(all, over: span)
         let postgres = try zip(servers, before).map { (try Footprint.familySeconds($0) - $1) / span.seconds }
-        try cluster.destroy()
         let costs = nodes.indices.map { index in
             Cost(
                 programs: Array(measured[(index * parts.count)...].prefix(parts.count)),

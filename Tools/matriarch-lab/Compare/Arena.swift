@@ -4,6 +4,7 @@ import Lab
 final class Arena {
     /// For writes to return, and then for full strength.
     static let timeout: Duration = .seconds(120)
+    var timeout = Arena.timeout
     /// Clients write for so long before each fault, and before a lost machine returns.
     private static let prelude: Duration = .seconds(3)
 
@@ -16,8 +17,9 @@ final class Arena {
 
     var load: BenchmarkLoad { pgbench == nil ? .idle : .pgbench }
 
-    init(_ product: Product) throws {
-        (self.product, version, cluster) = (product, try product.version(), try product.start())
+    /// - Parameter running: a cluster of that product with other settings than its own.
+    init(_ product: Product, running: (any Contestant)? = nil) throws {
+        (self.product, version, cluster) = (product, try product.version(), try running ?? product.start())
         try Writer.prepare(cluster.endpoints[try demandFullStrength()])
     }
 
@@ -29,16 +31,21 @@ final class Arena {
         pgbench = try SteadyLoad.benchmark(through: cluster.entrances, servers: cluster.endpoints)
     }
 
-    /// - Parameter delay: varies where the fault meets a product's loop, which also ended the run before.
-    func suffer(_ fault: Compare.Fault, later delay: Duration) throws -> Results.Run {
+    /// - Parameters:
+    ///   - delay: varies where the fault meets a product's loop, which also ended the run before.
+    ///   - act: brings the fault about in another way, given the primary.
+    func suffer(_ fault: Compare.Fault, later delay: Duration, by act: ((Int) throws -> Void)? = nil) throws
+        -> Results.Run
+    {
         let old = try demandFullStrength()
         let writer = Writer(
             through: cluster.entrances, staysAtStandbys: cluster.entrances == cluster.endpoints)
         try writer.start()
         defer { writer.stop() }
-        try until("the writer writes", within: Arena.timeout) { writer.count > 0 }
+        try until("the writer writes", within: timeout) { writer.count > 0 }
         pause(Arena.prelude + delay)
-        let start = try inflict(fault, old)
+        var start = Moment.current
+        if let act { try act(old) } else { start = try inflict(fault, old) }
         let struck = Moment.current
         let isReplaced = fault == .machine || fault == .isolated
         // The backends of a killed postmaster go on committing for a moment.
@@ -95,7 +102,7 @@ final class Arena {
     }
 
     private func happens(_ holds: () -> Bool) -> Bool {
-        let deadline = Moment.current + Arena.timeout
+        let deadline = Moment.current + timeout
         while !holds() {
             if .current > deadline { return false }
             pause(.milliseconds(50))
@@ -103,7 +110,8 @@ final class Arena {
         return true
     }
 
-    private func demandFullStrength() throws -> Int {
+    @discardableResult
+    func demandFullStrength() throws -> Int {
         var primary: Int?
         _ = happens {
             primary = primaryAtFullStrength()

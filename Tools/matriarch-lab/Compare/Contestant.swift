@@ -23,7 +23,7 @@ protocol Contestant {
 
 /// Matriarch, with the settings that a new cluster has.
 final class ClusterContestant: Contestant {
-    private let cluster: Cluster
+    let cluster: Cluster
     var endpoints: [Endpoint] { cluster.databaseEndpoints }
     var entrances: [Endpoint] { cluster.entrances }
     var machineCount: Int { cluster.nodes.count }
@@ -43,7 +43,7 @@ final class ClusterContestant: Contestant {
     func killPostmaster(_ member: Int) throws { try cluster.nodes[member].kill(.postmaster) }
 
     func switchOver(from member: Int) throws {
-        let outcome = try cluster.nodes[member].command("switchover")
+        let outcome = try cluster.nodes[member].command("switchover", within: .seconds(900))
         if outcome.status != 0 { throw LabError("matriarch switchover: \(outcome.error)") }
     }
 

@@ -19,9 +19,7 @@ struct Product {
                 versionCommand: { [try Programs.find()["matriarchd"], "--version"] },
                 start: { try ClusterContestant() }),
             Product(key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni) {
-                var settings = PatroniCluster.Settings.quick
-                (settings.synchronousMode, settings.isStrict) = ("quorum", true)
-                return try startPatroni(settings)
+                try startPatroni(.safest)
             },
             Product(key: "patroni-fastest", name: "Patroni, fastest", versionCommand: patroni) {
                 try startPatroni(.quick)
@@ -51,7 +49,7 @@ struct Product {
         return String(match.output)
     }
 
-    private static func startPatroni(_ settings: PatroniCluster.Settings) throws -> PatroniCluster {
+    static func startPatroni(_ settings: PatroniCluster.Settings) throws -> PatroniCluster {
         try PatroniCluster(settings, on: BareMachines(3), programs: PatroniCluster.newest).start()
     }
 }
