@@ -79,6 +79,8 @@ public struct Configuration: Hashable, Sendable {
     public var synchronousMode = SynchronousMode.auto
     /// In bytes.
     public var maximumLagOnFailover: UInt64 = 16 << 20
+    /// Nil is off.
+    public var maximumReplayTime: Duration? = .seconds(60)
     public var drainTimeout = Duration.seconds(5)
     public var stopTimeout = Duration.seconds(60)
     public var coldStartWait = Duration.seconds(30)

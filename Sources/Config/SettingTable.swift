@@ -354,6 +354,14 @@ extension Setting {
                 this is not promoted automatically.
                 """),
         Setting(
+            "maximum_replay_time", \.maximumReplayTime,
+            SettingKind<Duration>.duration(.seconds(1)...(.seconds(86_400))).orOff, in: .failover,
+            change: .shared,
+            help: """
+                A standby is not ready when the WAL that it holds would take longer than this to replay, and \
+                has for half a minute. It is still promoted if no other member can write sooner.
+                """),
+        Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
             change: .reload,
             help: """
@@ -363,7 +371,10 @@ extension Setting {
         Setting(
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
-            help: "How long a planned stop of Postgres may take before it is killed."),
+            help: """
+                How long a planned stop of Postgres may take before it is killed. A primary without a \
+                successor, a rewind and an upgrade also wait for a shutdown checkpoint that still writes.
+                """),
         Setting(
             "cold_start_wait", \.coldStartWait, .duration(.zero...(.seconds(3600))), in: .failover,
             change: .reload,

@@ -21,7 +21,7 @@ public struct Timings: Hashable, Sendable {
     /// In asynchronous mode: how long a new leader waits for members beyond the majority to freeze.
     public let freezeGrace: Duration
     public static let promoteTimeout = Duration.seconds(60)
-    /// Until a switchover holds clients. Its other timeouts derive from this one.
+    /// Without progress, until a switchover holds clients. Its other timeouts derive from this one.
     public static let switchoverTimeout = Duration.seconds(30)
 
     /// There must be at least this for the slowest round trip to a voter: less is eaten by a loaded machine.

@@ -101,6 +101,10 @@ extension Metric {
         Metric("matriarch_synchronous_needed", .gauge, "Standbys that must confirm each commit.") { scrape in
             Double(scrape.report.status.synchronous.need)
         },
+        Metric(
+            "matriarch_expected_failover_seconds", .gauge,
+            "How long writes would stop if the primary were lost now; absent if no member would take over."
+        ) { scrape in scrape.report.explain?().losses.first?.downtimeSeconds },
         ofMembers("matriarch_member_reachable", "1 for each member that is reachable.") {
             $0.reachable ? 1 : 0
         },
@@ -119,6 +123,10 @@ extension Metric {
         },
         ofMembers("matriarch_member_lag_seconds", "Replication lag: replay delay, measured by the primary.") {
             $0.lagSeconds
+        },
+        ofMembers("matriarch_member_replay_seconds", "Expected time to replay the WAL that a standby holds.")
+        {
+            $0.replaySeconds
         },
     ]
 

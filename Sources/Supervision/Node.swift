@@ -25,6 +25,7 @@ public struct Node: Sendable {
     // What is known of the world.
     var fence = Fence()
     var postgres = LocalPostgres()
+    var replay = ReplayPace()
     var peers: PeerTable
     var health = Health()
     var space = DiskSpace()
@@ -183,6 +184,7 @@ public struct Node: Sendable {
         boundPromotion()
         failover.repeatFreezeAnswer()
         expireCommands()
+        watchUpgrade()
         tellLeftBehind()
     }
 
@@ -197,6 +199,7 @@ public struct Node: Sendable {
             watchCascades()
             watchPrimaryFaults()
             watchDiskSpace()
+            watchSwitchover()
             answerFreeze()
             reportFitness()
             if !perform(decide()) { return }
@@ -336,6 +339,7 @@ public struct Node: Sendable {
 
     private mutating func postgresDied(_ report: GuardReport, wasSeenAlive: Bool) {
         postgres.died()
+        replay = ReplayPace()
         fence.postgresIsGone()
         slots.postgresDied()
         readiness.postgresDied(at: now)
@@ -352,6 +356,7 @@ public struct Node: Sendable {
 
     private mutating func postgresReported(_ report: PostgresReport) {
         guard postgres.reported(report) else { return }
+        replay.observe(report, limit: document?.maximumReplayTime)
         // A person has changed a managed setting, so Postgres is configured again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
         if let position = report.position, servesStandbyCluster { peers.primaryReached(position, at: now) }
@@ -381,8 +386,9 @@ public struct Node: Sendable {
         // What is in force is known again only when the order has succeeded.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
+        case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
         case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
-            .upgrade, .fetchWAL, .surveySource:
+            .upgrade, .surveySource:
             break
         }
         // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
@@ -393,7 +399,8 @@ public struct Node: Sendable {
 
     private mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
         postgresReported(outcome.report)
-        let error = isArchiveRoundOvertaken(id) ? nil : outcome.result.failure
+        let isUnwanted = isArchiveRoundOvertaken(id) || jobs.isCancelledCheckpoint(id)
+        let error = isUnwanted ? nil : outcome.result.failure
         let succeeded = outcome.result == .done
         guard let job = jobs.finished(id, error: error, at: now) else { return }
         let level: EventRecord.Level = job.ranBesideStop ? .info : .warning
@@ -415,9 +422,12 @@ public struct Node: Sendable {
         case .configure(let configuration):
             postgres.configured(configuration, outcome)
             if succeeded { readiness.postgresConfigured(at: now) }
-        case .checkpoint:
+        case .checkpoint(let successor, _):
             leadership?.primary.checkpointEnded(succeeded: succeeded)
-            switchover.checkpointEnded()
+            requests.checkpointEnded(begun: job.since)
+            guard successor != nil, !job.isCancelled else { break }
+            switchover.checkpointEnded(
+                shortest: outcome.checkpointTime, position: outcome.report.position?.lsn, at: now)
         case .clone(let plan): concludeClone(plan, outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)
@@ -428,7 +438,8 @@ public struct Node: Sendable {
         case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
         case .makeRoom(let plan) where plan.source != nil:
             space.full.answered(fits: outcome.fitsClone == true, at: now)
-        case .makeRoom(let plan): space.roundEnded(plan, finding: outcome.diskSurvey, at: now)
+        case .makeRoom(let plan):
+            space.roundEnded(plan, finding: outcome.diskSurvey, begun: job.since, at: now)
         case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
         case .surveySource: concludeSurvey(outcome, begun: job.since)
         case .initialize, .fetchWAL: break

@@ -5,12 +5,14 @@ extension Rule {
         // Fencing comes before everything else.
         guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,
         promotionAbandoned, leaseEnding, disarmTheDead,
-        // A primary that hangs, or cannot write its state file, makes way.
-        hungFence, halfStopped, doomedRelease, unprovenDeath, unwrittenRelease, unwrittenHandover,
+        // A primary that hangs, is slow to start or stop, or cannot write its state file, makes way.
+        hungFence, abandonRecovery, halfStopped, switchoverKill, doomedRelease, unprovenDeath,
+        unwrittenRelease, unwrittenHandover,
         // The rules below must not disturb what is under way.
         callOffCopy, callOffUpgrade, orderRunning, recordOnItsWay, postgresUnknown,
         // An operator stops the node or restarts its Postgres.
-        stopAfterHandover, stopPostgres, announceRelease, stopRelease, stopped, restartPostgres,
+        stopAfterHandover, stopPostgres, announceRelease, stopRelease, stopped, restartCheckpoint,
+        restartPostgres,
         // Nodes that do not belong to a cluster.
         noCluster, removed, notAMember,
         // A major upgrade: the leader moves it on, and each member brings its data in line.
@@ -54,8 +56,8 @@ extension Rule {
         witness, adoptData, awaitPrimaryElsewhere, reinitialize, clone, stopForClone, awaitClone,
         stopForRewind, rewind, tornRewind, markCloning,
         // Rejoining: a standby learns where its WAL ends, and whether that has diverged.
-        awaitStandby, closeGate, stopBeforeFork, awaitDelay, awaitSettled, awaitPrimaryWord, markRewinding,
-        diverged,
+        fetchAhead, awaitStandby, closeGate, stopBeforeFork, awaitDelay, awaitSettled, awaitPrimaryWord,
+        markRewinding, diverged,
         // A standby follows the primary.
         aheadOfPrimary, fetchWAL, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
         configureStandby, tendSlots, fetchSlots, loadSlots, standby,

@@ -150,12 +150,18 @@ struct StatusPoller {
 
     /// Polls until `outcome` gives a value, and returns nil at the timeout.
     ///
-    /// - Parameter outcome: gets nil when the agent has not answered.
+    /// - Parameters:
+    ///   - progresses: whether the timeout begins anew.
+    ///   - outcome: gets nil when the agent has not answered.
     mutating func wait<Outcome, Failure>(
-        _ timeout: Duration, every interval: Duration,
+        _ timeout: Duration, every interval: Duration, progresses: (StatusReport) -> Bool = { _ in false },
         for outcome: (StatusReport?) throws(Failure) -> Outcome?
     ) throws(Failure) -> Outcome? {
-        try Wait.run(timeout, every: interval) { _ throws(Failure) in try outcome(poll()) }
+        try Wait.run(timeout, every: interval) { wait throws(Failure) in
+            let report = poll()
+            if report.map(progresses) == true { wait.progress() }
+            return try outcome(report)
+        }
     }
 }
 

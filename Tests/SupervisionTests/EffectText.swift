@@ -82,7 +82,7 @@ enum EffectText {
         switch order {
         case .initialize(let attempt, _): "initialize for attempt \(attempt)"
         case .startStandby, .startPrimary: order.name
-        case .stop(let bound, let drain, let dispensable):
+        case .stop(let bound, let drain, let dispensable, _):
             "stop within \(bound.milliseconds) ms"
                 + (drain > .zero ? ", draining for \(drain.milliseconds) ms" : "")
                 + (dispensable.isEmpty ? "" : ", leaving behind \(dispensable.joined(separator: ","))")

@@ -287,6 +287,7 @@ struct Words {
         }
         if let text = command["replayed"] { report.replayed = LSN(text) }
         report.hasReplayedAll = command.has("exhausted")
+        report.endInFiles = try command["in-files"].map(position)
         report.hasBacklog = command.has("backlog")
         (report.isReplayPaused, report.wasStartedPaused) = (
             command.has("paused"), command.has("started-paused")
@@ -363,6 +364,7 @@ struct Words {
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil
         report.replayed = try command["replayed"].map(position)?.lsn
         report.diskPercent = try optional("full")
+        report.isProgressing = command.has("progressing") ? true : nil
         report.holdsReplacedData = command.has("holds-replaced") ? true : nil
         report.notReady =
             command.has("not-ready") ? [ReadinessFault(.start, "no start", remedy: "edit")] : nil

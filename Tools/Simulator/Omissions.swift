@@ -3,7 +3,7 @@ extension Options {
     /// Troubles that are there all the time, rather than injected now and then.
     public enum Hardship: String, CaseIterable, Sendable {
         case loss, duplication, delays, clockDrift, lateTimers, slowDisks, failingOrders, lostWAL
-        case joiners, foreignData
+        case joiners, foreignData, bulk
     }
 
     public mutating func spare(_ hardship: Hardship) {
@@ -18,6 +18,7 @@ extension Options {
         case .failingOrders: orderFailures = 0
         case .lostWAL: rewindImpossible = 0
         case .joiners: joiners = 0
+        case .bulk: bulks = []
         case .foreignData: foreignJoiner = false
         }
     }

@@ -116,6 +116,8 @@ public struct Options: Hashable, Sendable {
     public var beginsWithTLS = true
     /// Whether primaries archive their WAL.
     public var archives = false
+    /// Of each machine in turn, until the troubles are over; empty for a small, idle database.
+    public var bulks: [Bulk] = []
 
     /// Kinds of fault that are drawn and do not happen.
     public internal(set) var withheld: [Fault] = []
@@ -173,6 +175,7 @@ extension Options {
         options.drawArchive(seed: seed)
         options.drawUpgrades(seed: seed)
         options.drawReadiness(seed: seed)
+        options.drawBulks(seed: seed)
         return options
     }
 
@@ -223,6 +226,21 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x5245_4144_59)
         provesReadiness = faultInterval != nil && random.chance(0.3)
         if provesReadiness { faults[.makeUnready] = Int.random(in: 4...16, using: &random) }
+    }
+
+    private mutating func drawBulks(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x4255_4C4B)
+        guard faultInterval != nil, random.chance(0.25) else { return }
+        bulks = (0..<members).map { _ in
+            var bulk = Bulk()
+            bulk.replayRate = [1e5, 1e6, 1e8].randomElement(using: &random) ?? 1e6
+            bulk.redoTime = .seconds([0, 5, 20, 120].randomElement(using: &random) ?? 0)
+            bulk.checkpointTime = .seconds([0, 5, 90].randomElement(using: &random) ?? 0)
+            bulk.dirtying = [0.2, 2].randomElement(using: &random) ?? 2
+            bulk.cloneTime = .seconds([0, 0, 20, 120].randomElement(using: &random) ?? 0)
+            if random.chance(0.3) { bulk.retention = 1 << 20 }
+            return bulk
+        }
     }
 
     /// The archive's model knows one history only.

@@ -15,7 +15,7 @@ extension OrderLane {
         (isCloning, postgres.upgrade) = (true, nil)
         let atOnce = world.machines.count { $0.agent.lane?.isCloning == true }
         world.tally.clonesAtOnce = max(world.tally.clonesAtOnce, atOnce)
-        copy(from: source, job, for: time) { [self] trouble in
+        copy(from: source, job, for: time, isBulky: true) { [self] trouble in
             isCloning = false
             if let trouble { return done(.failed(trouble)) }
             takeOver(source, plan.configuration)
@@ -56,15 +56,33 @@ extension OrderLane {
         }
     }
 
+    /// From the primary only: the model has no repository to read.
+    func fetchWAL(_ plan: WALFetchPlan, _ job: JobID, _ done: @escaping Done) {
+        guard let source = world.machine(at: plan.source.address), let newest = plan.newest else {
+            return after(.milliseconds(2)) { done(.failed("the repository lacks the WAL")) }
+        }
+        copy(from: source, job, for: .seconds(1)) { [self] trouble in
+            guard trouble == nil, let mine = postgres.directory?.log,
+                let theirs = source.postgres.directory?.log,
+                world.wal.contains(mine, in: theirs), mine.end >= source.postgres.oldestWAL ?? .zero
+            else { return done(.failed(trouble ?? "the source lacks the WAL")) }
+            postgres.directory?.log = world.wal.prefix(of: theirs, upTo: max(newest, mine.end))
+            postgres.queueForReplay(bytes: mine.end.behind(newest))
+            done(.done)
+        }
+    }
+
     /// Reads from the source for some time.
     ///
     /// - Parameter end: what went wrong; nil when it was all read.
     private func copy(
-        from source: Machine, _ job: JobID, for time: Duration, _ end: @escaping (String?) -> Void
+        from source: Machine, _ job: JobID, for time: Duration, isBulky: Bool = false,
+        _ end: @escaping (String?) -> Void
     ) {
         let life = source.postgres.postmaster.life
-        let ends = world.now + time
+        let began = world.now
         func step() {
+            let ends = began + time + (isBulky ? postgres.bulk?.cloneTime ?? .zero : .zero)
             if cancelled.contains(job) { return end("cancelled") }
             guard world.network.connects(machine.index, source.index, .replication),
                 source.postgres.postmaster.isRunning, source.postgres.postmaster.life == life,

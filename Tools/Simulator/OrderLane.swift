@@ -9,13 +9,15 @@ final class OrderLane {
     private var waiting: [(job: JobID, order: PostgresOrder)] = []
     private var current: JobID?
     var isCloning = false
+    private var checkpointTime: Duration?
     private var background: [JobID] = []
     private(set) var cancelled: [JobID] = []
 
     /// More than this many unfinished orders would mean a node that gives them in a loop.
     static let limit = 64
     private static let look = Duration.milliseconds(10)
-    private static let startTimeout = Duration.seconds(60)
+    /// The poller reports on a longer recovery.
+    private static let startTimeout = Duration.seconds(3)
 
     /// - Parameter tell: hears how each order ended.
     init(_ machine: Machine, tell: @escaping (JobID, PostgresOutcome) -> Void) {
@@ -72,10 +74,11 @@ final class OrderLane {
         switch order {
         case .initialize(let attempt, _): initialize(attempt, done)
         case .startStandby(let configuration): startStandby(configuration, done)
-        case .startPrimary(let configuration): startPrimary(configuration, done)
-        case .stop(let bound, let drain, let dispensable):
+        case .startPrimary(let configuration): startPrimary(configuration, job, done)
+        case .stop(let bound, let drain, let dispensable, let isPatient):
             after(drain == .zero ? .zero : time(1, upTo: drain.milliseconds)) { [self] in
-                stop(bound, leavingBehind: dispensable, done)
+                let checkpoint = isPatient ? postgres.bulk?.checkpointTime : nil
+                stop(bound + (checkpoint ?? .zero), leavingBehind: dispensable, done)
             }
         case .freeze: freeze(done)
         case .follow(let upstream): follow(upstream, done)
@@ -83,9 +86,10 @@ final class OrderLane {
         case .clone(let plan): clone(plan, job, done)
         case .rewind(let plan): rewind(plan, job, done)
         case .configure(let configuration): configure(configuration, done)
-        case .checkpoint: checkpoint(done)
+        case .checkpoint(let successor, _): checkpoint(job, repeats: successor != nil, done)
         case .upgrade(let plan): upgrade(plan, job, done)
-        case .fetchSlots, .makeRoom, .fetchWAL: after(.milliseconds(2)) { done(.done) }
+        case .fetchWAL(let plan): fetchWAL(plan, job, done)
+        case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
         case .surveySource(let plan):
             after(time(5, upTo: 50)) { [self] in finish(job, .done, source: survey(plan)) }
         case .tendSlots(let care):
@@ -119,6 +123,11 @@ final class OrderLane {
         world.note(machine, "order \(job) ends: \(Describe.result(result))")
         var outcome = PostgresOutcome(result: result, report: postgres.report())
         (outcome.archive, outcome.source) = (archive, source)
+        if postgres.isWritable, let oldest = postgres.oldestWAL {
+            outcome.slots = SlotReport(era: "\(postgres.postmaster.life)")
+            outcome.slots?.oldestLog = oldest
+        }
+        outcome.checkpointTime = checkpointTime.take()
         after(.zero) { [self, outcome] in tell(job, outcome) }
     }
 
@@ -172,7 +181,7 @@ final class OrderLane {
         }
     }
 
-    private func startPrimary(_ configuration: ManagedConfiguration, _ done: @escaping Done) {
+    private func startPrimary(_ configuration: ManagedConfiguration, _ job: JobID, _ done: @escaping Done) {
         after(time(10, upTo: 60)) { [self] in
             guard postgres.directory != nil else { return done(.failed("there is no data directory")) }
             guard machine.guardian.allowsPrimary else { return done(.failed("the guard is not armed")) }
@@ -181,8 +190,10 @@ final class OrderLane {
             }
             postgres.directory?.isAdopted = false
             postgres.start(asPrimary: true, configuration)
-            waitUp(OrderLane.startTimeout, until: { [self] in postgres.isWritable }) { reached in
-                done(reached ? .done : .failed("Postgres did not come up"))
+            waitUp(
+                OrderLane.startTimeout, until: { [self] in postgres.isWritable || cancelled.contains(job) }
+            ) { [self] _ in
+                done(postgres.server != nil ? .done : .failed("Postgres did not come up"))
             }
         }
     }
@@ -202,6 +213,7 @@ final class OrderLane {
                 return done(.failed("Postgres is not a standby"))
             }
             postgres.closeGate()
+            if postgres.replayLeft > .zero { return done(.done) }
             waitUp(
                 .seconds(20), until: { [self] in postgres.report().settled != nil || postgres.server == nil }
             ) {
@@ -232,7 +244,8 @@ final class OrderLane {
             } else if server.phase != .primary, server.phase != .promoting {
                 return done(.failed("Postgres is not a standby that has come to the end of its log"))
             }
-            waitUp(OrderLane.startTimeout, until: { [self] in postgres.isWritable }) { [self] reached in
+            waitUp(Timings.promoteTimeout + postgres.replayLeft, until: { [self] in postgres.isWritable }) {
+                [self] reached in
                 done(reached ? promoted(plan) : .failed("the promotion did not end"))
             }
         }
@@ -281,13 +294,25 @@ final class OrderLane {
         }
     }
 
-    private func checkpoint(_ done: @escaping Done) {
+    private func checkpoint(
+        _ job: JobID, repeats: Bool, after rounds: CheckpointRounds = CheckpointRounds(),
+        _ done: @escaping Done
+    ) {
+        let (began, length) = (world.now, postgres.beginCheckpoint())
+        let isOver = { [self] in cancelled.contains(job) || postgres.bulk == nil }
         after(time(20, upTo: 300)) { [self] in
-            guard postgres.server != nil, let log = postgres.directory?.log else {
-                return done(.failed("Postgres is not running"))
+            waitUp(length, until: isOver) { [self] _ in
+                guard postgres.server != nil, let log = postgres.directory?.log else {
+                    return done(.failed("Postgres is not running"))
+                }
+                if cancelled.contains(job) { return done(.failed("cancelled")) }
+                postgres.directory?.checkpointTimeline = world.wal.timeline(of: log)
+                var rounds = rounds
+                rounds.ended(after: world.now - began)
+                if repeats, rounds.isAnotherDue { return checkpoint(job, repeats: true, after: rounds, done) }
+                checkpointTime = rounds.shortest
+                done(.done)
             }
-            postgres.directory?.checkpointTimeline = world.wal.timeline(of: log)
-            done(.done)
         }
     }
 

@@ -57,6 +57,8 @@ extension PostgresModel {
             guard attempt == connectAttempt, server?.phase == .standby, server?.isGateOpen == true,
                 server?.receiver == nil, let upstream = server?.upstream
             else { return }
+            // Postgres asks for more WAL only when it has replayed its own.
+            if replayLeft > .zero { return connectUpstream(after: min(replayLeft, .seconds(1))) }
             defer { server?.mayFallBack = false }
             switch connect(to: upstream) {
             case nil: break
@@ -74,6 +76,7 @@ extension PostgresModel {
             let mine = directory, let theirs = source.postgres.directory
         else { return PostgresModel.retryInterval }
         if let refusal = refusal(upstream, mine: mine, theirs: theirs)
+            ?? (mine.log.end < source.postgres.oldestWAL ?? .zero ? "the WAL has been removed" : nil)
             ?? source.postgres.loginRefusal(upstream, mayFallBack: server?.mayFallBack == true)
         {
             world.note(machine, "no stream from \(source.id): \(refusal)")
@@ -199,6 +202,7 @@ extension PostgresModel {
         guard let mine = directory?.log else { return }
         if !world.wal.contains(mine, in: part) { world.observe(.receivedForeignBytes(machine, from: source)) }
         directory?.log = part
+        queueForReplay(bytes: mine.end.behind(part.end))
         server?.hasReceived = true
         server?.receiver?.lastHeard = world.now
         if source.postgres.isWritable, part.end >= source.postgres.position.lsn {

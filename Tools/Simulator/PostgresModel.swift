@@ -44,6 +44,8 @@ final class PostgresModel {
         var hasReceived = false
         /// What sessions see from the start, whether or not anybody was told of it before; nil once they did.
         var unread: Log?
+        var replayEnd: WorldTime?
+        var checkpointBegan: WorldTime?
     }
 
     /// The standby's end of a stream.
@@ -85,6 +87,10 @@ final class PostgresModel {
     private(set) var promotionBegan = WorldTime.zero
     var connectAttempt = 0
     var ruleVersion = 0
+    /// Nil while the database is small and idle.
+    var bulk: Bulk?
+    /// No signal ends the shutdown checkpoint's fsync before then.
+    private var syncsUntil = WorldTime.zero
 
     init(_ machine: Machine) { self.machine = machine }
 
@@ -129,11 +135,14 @@ final class PostgresModel {
         let recovery =
             Duration.milliseconds(20)
             + (wasClean ? .zero : world.random.duration(upTo: world.options.recoveryTime))
+        let redo = bulk?.redoTime ?? .zero
+        if !asPrimary || !wasClean { server?.replayEnd = world.now + redo }
         hangs = false
         machine.unreadiness.removeAll { $0 == .replacedPrograms || $0 == .lostSharedMemory }
         world.schedule.add(after: recovery, for: postmaster) { [self] in
             onceStorageWorks { [self] in
-                machine.isDiskFull || directory?.isDamaged == true ? kill() : recovered()
+                if machine.isDiskFull || directory?.isDamaged == true { return kill() }
+                asPrimary ? onceReplayed(recovered) : recovered()
             }
         }
     }
@@ -145,6 +154,8 @@ final class PostgresModel {
             onceStorageWorks(action)
         }
     }
+
+    private var isSyncing: Bool { bulk != nil && world.now < syncsUntil }
 
     private static let storageLook = Duration.milliseconds(20)
 
@@ -180,7 +191,7 @@ final class PostgresModel {
         guard isDying else { return }
         let wasWriter = diesAsWriter
         diesAsWriter = false
-        isStuck = machine.doesStorageHang
+        isStuck = machine.doesStorageHang || isSyncing
         if isStuck {
             if wasWriter { world.writersMayHaveChanged(machine) }
             world.schedule.add(after: PostgresModel.storageLook, for: machine.hardware) { [self] in reap() }
@@ -207,6 +218,7 @@ final class PostgresModel {
 
     /// The machine lost its power.
     func vanish() {
+        syncsUntil = .zero
         isStuck = false
         server = nil
         isDying = false
@@ -219,6 +231,7 @@ final class PostgresModel {
     func beginStop(bound: Duration, leavingBehind names: [String]) {
         guard let phase = server?.phase, phase != .stopping else { return }
         if phase == .primary { append(WriteAheadLog.checkpointBytes, write: nil) }
+        if phase == .primary { syncsUntil = world.now + beginCheckpoint() }
         server?.phase = .stopping
         // Sessions that wait for a commit get no answer.
         server?.waiters = []
@@ -231,15 +244,15 @@ final class PostgresModel {
                 server?.senders.values.allSatisfy {
                     names.contains($0.name) || $0.flushed >= position.lsn
                 } ?? true
-            let isWritten = !machine.doesStorageHang
+            let isWritten = !machine.doesStorageHang && !isSyncing
             if isWritten, isDrained || world.now - began > streamTimeout { return stopped() }
             world.schedule.add(after: .milliseconds(20), for: postmaster) { look() }
         }
         world.schedule.add(after: least, for: postmaster) { look() }
         world.schedule.add(at: began + bound, for: machine.guardian.process) { [self] in
             guard server?.phase == .stopping else { return }
-            world.note(machine, "the stop is out of time")
-            kill()
+            machine.guardian.handle(.kill(reason: "the stop is out of time"))
+            machine.agent.hearGuard(machine.guardian.report)
         }
     }
 
@@ -254,7 +267,7 @@ final class PostgresModel {
             Duration.milliseconds(40)
             + world.random.duration(upTo: world.options.promoteTime)
         world.schedule.add(after: time, for: postmaster) { [self] in
-            onceStorageWorks { [self] in endPromotion(skipping) }
+            onceReplayed { [self] in onceStorageWorks { [self] in endPromotion(skipping) } }
         }
     }
 
@@ -349,6 +362,7 @@ final class PostgresModel {
             report.hasReplayedAll = true
             if whole != position { report.begunRecordEnd = position.lsn }
         }
+        describeReplay(&report)
         if let receiver = server.receiver {
             report.streaming = true
             report.streamingFrom = server.upstream.map { "\($0.address):\($0.port)" }
@@ -356,10 +370,12 @@ final class PostgresModel {
         }
         if server.phase == .primary {
             report.archives = world.options.archives
-            report.standbys = server.senders.sorted { $0.key < $1.key }.map { _, sender in
-                StandbyProgress(
+            report.standbys = server.senders.sorted { $0.key < $1.key }.map { index, sender in
+                let standby = world.machines[index].postgres
+                let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil
+                return StandbyProgress(
                     name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",
-                    flushed: sender.flushed, replayed: sender.flushed,
+                    flushed: sender.flushed, replayed: replayed ?? sender.flushed,
                     lagSeconds: nil)
             }
         }

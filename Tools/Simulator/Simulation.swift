@@ -54,6 +54,7 @@ public struct Simulation: Hashable, Sendable {
             let delay = world.random.duration(upTo: .seconds(3))
             world.schedule.add(after: delay, for: nil) { machine.boot() }
         }
+        for (machine, bulk) in zip(world.machines, options.bulks) { machine.postgres.bulk = bulk }
         faults.begin()
         world.run(until: .zero + length)
         if world.violation == nil, !world.isExhausted { recover(world, faults) }
@@ -72,6 +73,7 @@ public struct Simulation: Hashable, Sendable {
     /// bound.
     private func recover(_ world: World, _ faults: Faults) {
         faults.end()
+        for machine in world.machines { machine.postgres.bulk = nil }
         let end = world.now + Simulation.recoveryLimit
         var nextLook = world.now + .seconds(1)
         let reached = world.run(until: end) {

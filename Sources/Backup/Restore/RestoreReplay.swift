@@ -14,6 +14,8 @@ struct RestoreReplay {
     /// The cluster may have raised `max_prepared_transactions` since the backup.
     private(set) var preparedLimit = 1000
 
+    private var bufferMegabytes = 128
+
     /// Postgres' own limit for that setting, with room for the other backends.
     private static let mostPrepared = 256_000
     private static let mostLogBytes = 1 << 18
@@ -62,6 +64,9 @@ struct RestoreReplay {
         _ outcome: inout Restore.Outcome, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws {
         let control = try ControlData.read(instance)
+        // Another Postgres may run here, and little WAL touches few pages.
+        let useful = min(try instance.memoryMegabytes / 8, Int(plan.start.behind(plan.end) >> 20))
+        bufferMegabytes = max(bufferMegabytes, useful)
         let tablespaces = RestoreTablespaces(restore: restore, segmentBytes: control.segmentBytes)
         try Files.replace(restore.workDirectory + "/hba.conf", "local all all reject\n")
         try Files.replace(restore.workDirectory + "/ident.conf", "")
@@ -130,6 +135,7 @@ struct RestoreReplay {
         } onOutput: {
             log.take($1)
         }
+        try RestorePrefetch(restore: restore).end()
         guard let exit else { throw BackupError("the restore was stopped") }
         return (log, isStopping && exit.isSuccess ? nil : exit)
     }
@@ -157,7 +163,8 @@ struct RestoreReplay {
 
     private func settings(_ control: ControlData) -> [(String, String)] {
         let isTest = restore.purpose == .test
-        let own = [
+        let walMegabytes = max(isTest ? 512 : min(4 * bufferMegabytes, 4096), Int(control.segmentBytes >> 19))
+        let own: [(String, String)] = [
             ("data_directory", instance.dataDirectory), ("listen_addresses", ""), ("port", "5432"),
             // Relative to the data directory, whose path may be too long for a socket.
             ("unix_socket_directories", "."), ("external_pid_file", restore.workDirectory + "/pid"),
@@ -166,8 +173,8 @@ struct RestoreReplay {
             // A hot standby would need as many connections and workers as the primary had.
             ("hot_standby", "off"), ("max_connections", "20"), ("superuser_reserved_connections", "0"),
             ("max_wal_senders", "0"), ("max_prepared_transactions", String(preparedLimit)),
-            ("shared_buffers", isTest ? "32MB" : "128MB"), ("fsync", isTest ? "off" : "on"),
-            ("max_wal_size", "\(max(512, (control.segmentBytes >> 20) * 2))MB"), ("wal_keep_size", "0"),
+            ("shared_buffers", isTest ? "32MB" : "\(bufferMegabytes)MB"), ("fsync", isTest ? "off" : "on"),
+            ("max_wal_size", "\(walMegabytes)MB"), ("wal_keep_size", "0"),
             ("autovacuum", "off"), ("restart_after_crash", "off"), ("log_line_prefix", ""),
             ("log_timezone", "UTC"), ("recovery_min_apply_delay", "0"), ("archive_cleanup_command", ""),
             ("recovery_end_command", ""), ("restore_command", restoreCommand(control)),
@@ -200,8 +207,9 @@ struct RestoreReplay {
             bound = #"name=%f; test "${name#????????}" '>' \#(last.suffix(16)) && exit 1; "#
         }
         let changed = RestoreTablespaces.changedSegments + "/%f"
-        let path = "--pg1-path=\(instance.dataDirectory)".shellQuoted.replacing("%", with: "%%")
+        let words = ["--pg1-path=\(instance.dataDirectory)"] + RestorePrefetch(restore: restore).options
+        let options = words.map(\.shellQuoted).joined(separator: " ").replacing("%", with: "%%")
         return bound + "if test -f \(changed); then cp \(changed) %p; else exec \(restore.tool.shellCommand) "
-            + "\(path) archive-get %f %p; fi"
+            + "\(options) archive-get %f %p; fi"
     }
 }

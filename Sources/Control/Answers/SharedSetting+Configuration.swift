@@ -12,6 +12,8 @@ extension SharedSetting {
         case .leaseDuration: change.leaseMilliseconds = configuration.leaseDuration.milliseconds
         case .synchronousMode: change.mode = configuration.synchronousMode.durability
         case .maximumLagOnFailover: change.maximumLagOnFailover = configuration.maximumLagOnFailover
+        case .maximumReplayTime:
+            change.maximumReplayMilliseconds = configuration.maximumReplayTime?.milliseconds ?? 0
         case .tls: change.tls = configuration.tls == .on
         case .tlsNames: change.tlsNames = configuration.tlsNames
         case .tuning: change.tuning = configuration.tuning == .auto
@@ -26,6 +28,7 @@ extension SharedSetting {
         case .leaseDuration: configuration.leaseDuration = document.lease
         case .synchronousMode: configuration.synchronousMode = SynchronousMode(document.durability.mode)
         case .maximumLagOnFailover: configuration.maximumLagOnFailover = document.maximumLagOnFailover
+        case .maximumReplayTime: configuration.maximumReplayTime = document.maximumReplayTime
         case .tls: configuration.tls = document.security?.isTLSInForce == true ? .on : .off
         case .tlsNames: configuration.tlsNames = document.security?.tlsNames ?? []
         case .tuning: configuration.tuning = document.isTuned ? .auto : .off
@@ -41,7 +44,8 @@ extension SharedSetting {
             guard let lease = document.wantedLeaseMilliseconds else { return }
             configuration.leaseDuration = .milliseconds(lease)
         case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
-        case .synchronousMode, .maximumLagOnFailover, .tlsNames, .tuning, .diskReadOnlyAt, .proxySessions:
+        case .synchronousMode, .maximumLagOnFailover, .maximumReplayTime, .tlsNames, .tuning, .diskReadOnlyAt,
+            .proxySessions:
             break
         }
     }

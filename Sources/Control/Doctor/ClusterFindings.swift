@@ -82,6 +82,14 @@ extension StatusReport {
             node: member.name)
     }
 
+    /// Whether most of the member's lag is WAL that it has not received.
+    private func lacksWAL(_ member: Line, lag: UInt64) -> Bool {
+        guard let theirs = member.lsn, let newest = members.first(where: { $0.name == primary })?.lsn else {
+            return true
+        }
+        return theirs.behind(newest) > lag / 2
+    }
+
     private func findings(_ member: Line) -> [Finding] {
         func finding(_ severity: Finding.Severity, _ subject: String, _ text: String, _ remedy: String)
             -> Finding
@@ -111,10 +119,11 @@ extension StatusReport {
             found.append(finding(.warning, "member", text, "matriarch checks \(member.name)"))
         }
         if !isKeptBehind, let lag = member.lagBytes, lag > StatusReport.farBehind {
-            found.append(
-                finding(
-                    .warning, "lag", "replication lag is \(lag.byteSize)",
-                    "check the standby's disk, and its network to the primary"))
+            let remedy =
+                lacksWAL(member, lag: lag)
+                ? "check the standby's disk, and its network to the primary"
+                : "it has received the WAL and is slow to replay it: matriarch explain \(member.name)"
+            found.append(finding(.warning, "lag", "replication lag is \(lag.byteSize)", remedy))
         }
         if member.pendingRestart {
             found.append(

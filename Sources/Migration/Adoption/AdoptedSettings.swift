@@ -24,7 +24,7 @@ struct AdoptedSettings {
     ]
     /// The agent's values for these give way to any that the operator has set.
     private static let defaults = [
-        "max_slot_wal_keep_size", "password_encryption", "tcp_keepalives_count", "tcp_keepalives_idle",
+        "password_encryption", "tcp_keepalives_count", "tcp_keepalives_idle",
         "tcp_keepalives_interval",
     ]
     /// Postgres' default. A primary with more would pause the replay of standbys that are not adopted yet.

@@ -78,7 +78,7 @@ struct SettingDifferences {
 
     private func managed() throws -> [String: String] {
         var values = try ManagedSettings(instance: instance).foreseen(
-            lease: terms.lease, for: settings.place.old)
+            lease: terms.lease, for: settings.place.old, isPrimary: !isStandby, assigned: assigned)
         for name in values.keys where settings.kept.values[name] != nil {
             values[name] = try settings.configured(name)
         }
@@ -124,7 +124,7 @@ struct SettingDifferences {
     func notes() throws -> [String] {
         var notes = try portNotes() + fileNotes()
         notes.append("shared_memory_size and its like follow from the settings above")
-        if settings.kept.values["max_slot_wal_keep_size"] == nil {
+        if assigned["max_slot_wal_keep_size"] == nil {
             notes.append(
                 "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL: to keep another "
                     + "limit, or none (-1), set it before you adopt")

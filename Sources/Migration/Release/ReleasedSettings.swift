@@ -16,6 +16,7 @@ struct ReleasedSettings {
     /// These served failovers and the agent's own files. Without the agent, Postgres must restart itself.
     private static let dropped: Set = [
         "restart_after_crash", "wal_retrieve_retry_interval", "hba_file", "ident_file", "include_if_exists",
+        "matriarch.stream_timeout",
     ]
 
     /// The operator's postgresql.conf with our values at its end. The lines that they override are comments.

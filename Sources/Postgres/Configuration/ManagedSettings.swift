@@ -49,7 +49,7 @@ package struct ManagedSettings {
 
     /// The managed settings that adopted data may bring values for.
     private static let keepable: Set = [
-        "max_slot_wal_keep_size", "password_encryption", "superuser_reserved_connections",
+        "password_encryption", "superuser_reserved_connections",
         "tcp_keepalives_count", "tcp_keepalives_idle", "tcp_keepalives_interval", "wal_keep_size",
     ]
 
@@ -59,12 +59,17 @@ package struct ManagedSettings {
     }
 
     /// Our values for data that is not in the data directory yet, with no standby to wait for.
-    package func foreseen(lease: Duration, for data: PostgresInstance) throws -> [String: String] {
-        let terms = try ManagedSettings(instance: data).terms(syncStandbys: "", lease: lease)
+    ///
+    /// - Parameter assigned: what the operator has set.
+    package func foreseen(
+        lease: Duration, for data: PostgresInstance, isPrimary: Bool, assigned: [String: String]
+    ) throws -> [String: String] {
+        let terms = Terms(syncStandbys: "")
+        let defaults = try DefaultSettings(instance: data).all(lease: lease, isPrimary: isPrimary)
         let all =
             Self.fixed.map { ($0.key, $0.value(instance)) }
             + Self.reloadable.map { ($0.key, $0.value(terms)) }
-        return Dictionary(all) { $1 }
+        return Dictionary(all + defaults.filter { assigned[$0.0] == nil }) { $1 }
     }
 
     package static func asArguments(_ settings: [(String, String)]) -> [String] {
@@ -114,9 +119,6 @@ package struct ManagedSettings {
     /// What the settings in our file depend on.
     private struct Terms {
         let syncStandbys: String
-        /// The timeout of a walsender or walreceiver that hears nothing.
-        let timeout: String
-        let slotLimit: String
         var keptMegabytes = ManagedSettings.keptMegabytes
     }
 
@@ -124,37 +126,28 @@ package struct ManagedSettings {
     private static let reloadable: [Entry<Terms>] = [
         Entry("synchronous_standby_names") { $0.syncStandbys },
         Entry("wal_retrieve_retry_interval", "100ms"),
-        Entry("wal_sender_timeout") { $0.timeout },
-        Entry("wal_receiver_timeout") { $0.timeout },
         Entry("wal_receiver_status_interval", "1s"),
         Entry("wal_keep_size") { "\($0.keptMegabytes)MB" },
         // The locks of a client whose machine is lost would stay for two hours.
         Entry("tcp_keepalives_idle", "30"),
         Entry("tcp_keepalives_interval", "10"),
         Entry("tcp_keepalives_count", "3"),
-        Entry("max_slot_wal_keep_size") { $0.slotLimit },
         Entry("password_encryption", "scram-sha-256"),
     ]
 
     private func values(
         _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: Tuning?
     ) throws -> [(String, String)] {
-        var terms = try terms(
-            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys), lease: configuration.lease,
-            isDiskFull: configuration.isReadOnly)
+        var terms = Terms(syncStandbys: Self.syncStandbys(configuration.synchronousStandbys))
         if let tuning { terms.keptMegabytes = min(terms.keptMegabytes, tuning.keptMegabytes) }
         // Without a standby to wait for, a commit must at least be on the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
         let bar: [(String, String)] = configuration.isReadOnly ? ReadOnlyMode.settings : []
         let delay = configuration.replayDelay.map { [("recovery_min_apply_delay", "\($0.milliseconds)ms")] }
-        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + bar + (delay ?? [])
-    }
-
-    private func terms(syncStandbys: String, lease: Duration, isDiskFull: Bool = false) throws -> Terms {
-        let timeout = lease.clamped(to: .seconds(3) ... .seconds(10)).milliseconds
-        let limit = try slotLimitMegabytes(isDiskFull: isDiskFull)
-        return Terms(syncStandbys: syncStandbys, timeout: "\(timeout)ms", slotLimit: "\(limit)MB")
+        let defaults = try DefaultSettings(instance: instance).unset(under: configuration)
+        return try commit + withKept(Self.reloadable.map { ($0.key, $0.value(terms)) }) + defaults + bar
+            + (delay ?? [])
     }
 
     private static let levelKey = "synchronous_commit"
@@ -166,22 +159,6 @@ package struct ManagedSettings {
             let line = try Files.readText(file).split(separator: "\n").first { $0.hasPrefix(Self.levelKey) }
             return line?.split(separator: "'").last.map(String.init)
         }
-    }
-
-    /// A quarter of the free space rounded down to a power of two, between 1 and 64 GB, so that a standby
-    /// that stays down can't fill the disk and the value seldom changes.
-    ///
-    /// A full disk may lack that gigabyte. Slots then get the WAL that is there, and half of the free space.
-    private func slotLimitMegabytes(isDiskFull: Bool) throws -> UInt64 {
-        let path =
-            Files.isDirectory(instance.data("pg_wal")) ? instance.data("pg_wal") : instance.dataDirectory
-        let quarter = (try Files.freeBytes(at: path) / 4) >> 20
-        var limit: UInt64 = 1024
-        while limit * 2 <= min(quarter, 65536) { limit *= 2 }
-        guard isDiskFull else { return limit }
-        // A checkpoint may remove a file meanwhile.
-        let present = try Files.list(path).reduce(UInt64(0)) { $0 + (Files.size(of: "\(path)/\($1)") ?? 0) }
-        return min(limit, (present >> 20) + 2 * quarter)
     }
 
     /// Keys that are on the command line, where no file reaches them.

@@ -26,7 +26,7 @@ final class SettingsWatch {
         var delayed: String?
         /// That delay is `ReplayPause`'s.
         var wasStartedPaused = false
-        /// The `synchronous_standby_names` in force is not the configured one, or the archive is not.
+        /// The `synchronous_standby_names` in force is not the configured one, or the archive or a default.
         var hasDrifted = false
         var standbyCapacity: Int?
         var archives = false
@@ -61,11 +61,11 @@ final class SettingsWatch {
             from pg_settings s where pending_restart or name = any(string_to_array($1, ',')) order by name
             """, [names.joined(separator: ",")], until: deadline)
         var finding = Self.finding(in: rows, required, isStandby: occasion.replay != nil)
-        finding.hasDrifted =
-            try session.query(repeated: SynchronousSettings.hasDrifted, until: deadline).value == "t"
-        if !finding.hasDrifted {
-            finding.hasDrifted =
-                try session.query(repeated: ArchiveSettings.hasDrifted, until: deadline).value == "t"
+        for question in [
+            SynchronousSettings.hasDrifted, ArchiveSettings.hasDrifted, DefaultSettings.hasDrifted,
+        ]
+        where !finding.hasDrifted {
+            finding.hasDrifted = try session.query(repeated: question, until: deadline).value == "t"
         }
         if let row = try session.query(repeated: Self.archiving, until: deadline).first {
             finding.archives = row[0] == "t" || !ArchiveCommand.doesNothing(row[1] ?? "")

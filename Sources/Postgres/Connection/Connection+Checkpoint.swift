@@ -6,17 +6,23 @@ extension Connection {
     /// Runs a checkpoint of the local Postgres, and waits for as long as the checkpointer writes. Postgres
     /// finishes a checkpoint that nobody waits for any more.
     ///
-    /// - Parameter timeout: without progress. The fsync at the end shows none.
+    /// - Parameters:
+    ///   - timeout: without progress.
+    ///   - written: is told again and again how many bytes the checkpointer has written since the call.
     package func checkpoint(
-        timeout: Duration = .seconds(600), until deadline: Deadline = .never, isWanted: () -> Bool = { true }
+        timeout: Duration = .seconds(600), until deadline: Deadline = .never, isWanted: () -> Bool = { true },
+        written: (UInt64) -> Void = { _ in }
     ) throws(PostgresError) {
         let checkpointer = "select pid from pg_stat_get_activity(null) where backend_type = 'checkpointer'"
         let pid = try query(checkpointer, until: min(deadline, .after(timeout))).value
+        let process = pid.flatMap { Int32($0) }.map(Checkpointer.init)
+        let before = process?.writtenBytes
         let sent = send("checkpoint", [], isBinary: false)
         _ = try Wait.run(timeout, every: .zero) { work throws(PostgresError) -> Bool? in
             guard isWanted() else { throw broken(.cancelled, "'checkpoint'") }
             _ = wait(for: Int16(POLLIN), until: min(deadline, .after(.milliseconds(100))))
-            work.progress(to: pid.flatMap { try? Files.readText("/proc/\($0)/io") })
+            work.progress(to: process?.progress)
+            if let before, let bytes = process?.writtenBytes, bytes >= before { written(bytes - before) }
             return PQconsumeInput(connection) != 1 || PQisBusy(connection) == 0 || deadline.isPast
                 ? true : nil
         }

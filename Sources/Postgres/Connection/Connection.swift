@@ -11,6 +11,7 @@ package final class Connection {
     private(set) var isBroken = false
     /// The names under which the server keeps statements, by their text.
     private var prepared: [String: String] = [:]
+    private var preparations = 0
 
     /// The rows of an answer as text, nil for NULL.
     package struct Rows {
@@ -81,14 +82,27 @@ package final class Connection {
     /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
     /// views that is most of the work.
     package func query(repeated statement: String, until deadline: Deadline) throws(PostgresError) -> Rows {
-        let name = prepared[statement] ?? "repeated_\(prepared.count)"
+        let name = prepared[statement] ?? "repeated_\(preparations)"
         if prepared[statement] == nil {
+            preparations += 1
             let sent = PQsendPrepare(connection, name, statement, 0, nil)
             _ = try answer(to: statement, sent: sent, until: deadline)
             prepared[statement] = name
         }
         let sent = PQsendQueryPrepared(connection, name, 0, nil, nil, nil, 0)
         return try answer(to: statement, sent: sent, until: deadline)
+    }
+
+    /// After a timeout: drops the late answer, if all of it has come. The connection then works again.
+    func resume() -> Bool {
+        while PQconsumeInput(connection) == 1, PQisBusy(connection) == 0 {
+            guard let result = PQgetResult(connection) else {
+                isBroken = false
+                return true
+            }
+            PQclear(result)
+        }
+        return false
     }
 
     /// Runs a command of the replication protocol, which takes no values.

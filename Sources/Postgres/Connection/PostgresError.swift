@@ -58,6 +58,9 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
             kind)
     }
 
+    /// The server could not be asked, or has ended the session.
+    var isOutage: Bool { isTransient || kind == .unreachable || state?.category == "57" }
+
     /// A file of the catalogs is missing or corrupt: in any language the message names its path.
     var isDamage: Bool {
         guard let state, state != .cannotConnectNow else { return false }

@@ -32,6 +32,8 @@ package enum SessionOptions {
         let own = [
             "synchronous_commit=local", "session_replication_role=replica", "temp_file_limit=-1",
             "track_activities=on", "lc_messages=C",
+            // A statement that the agent has given up must not go on, or keep its place in a lock's queue.
+            "client_connection_check_interval=5000",
         ]
         return unprivileged(on: version)
             + text(own + (version.has(.loginTriggers) ? ["event_triggers=off"] : []))

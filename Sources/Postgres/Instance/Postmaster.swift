@@ -69,6 +69,10 @@ package struct Postmaster {
     /// The startup process, which replays WAL.
     func startup() throws(SystemError) -> ProcessTable.Entry? { try children("startup").first }
 
+    func checkpointer() throws(SystemError) -> Checkpointer? {
+        try children("checkpointer").first.map { Checkpointer(pid: $0.pid) }
+    }
+
     private func children(_ kind: String) throws(SystemError) -> [ProcessTable.Entry] {
         let titles = ["postgres: \(kind)", "postgres: \(instance.clusterName): \(kind)"]
         return try ProcessTable.children(besideTheirParent: entry.pid).filter { child in
@@ -77,7 +81,7 @@ package struct Postmaster {
         }
     }
 
-    /// How long a walreceiver may take to end by itself; one in the middle of an fsync takes its time.
+    /// How long a walreceiver may take to end by itself, while it waits for neither disk nor processor.
     private static let timeout = Duration.seconds(1)
     /// A walreceiver that was just forked shows its title only after this time.
     private static let secondLook = Duration.milliseconds(20)
@@ -103,7 +107,12 @@ package struct Postmaster {
     }
 
     private func awaitEnd(_ receivers: [ProcessHandle]) throws {
-        for handle in receivers where !handle.waitUntilGone(until: .after(Self.timeout)) {
+        for handle in receivers {
+            let hasEnded = Wait.run(Self.timeout, every: .zero) { wait -> Bool? in
+                if ["D", "R"].contains(ProcessTable.entry(handle.pid)?.state) { wait.progress() }
+                return handle.waitUntilGone(until: .after(Self.timeout / 10)) ? true : nil
+            }
+            if hasEnded == true { continue }
             Log.warning("the walreceiver does not end: killing it", [("pid", String(handle.pid))])
             try handle.signal(SIGKILL)
             guard handle.waitUntilGone(until: .after(Self.timeout)) else {

@@ -30,12 +30,12 @@ extension OperationContext {
             try Initialize(attempt: attempt, credentials: credentials).run(in: self)
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
-        case .stop(let bound, let draining, let dispensable):
+        case .stop(let bound, let draining, let dispensable, let isPatient):
             let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
             found.drainTime = began.elapsed
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
-                try Shutdown(context: self).stop(bound, leavingBehind: dispensable)
+                try Shutdown(context: self).stop(bound, leavingBehind: dispensable, isPatient: isPatient)
             }
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
@@ -49,7 +49,7 @@ extension OperationContext {
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor, let warming):
-            try PrepareStop(successor: successor, warming: warming).run(in: self)
+            found.checkpointTime = try PrepareStop(successor: successor, warming: warming).run(in: self)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
         case .makeRoom(let plan) where plan.source != nil:
             found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)

@@ -35,16 +35,17 @@ struct TransferProgram {
             standardOutput: .discard, standardError: .capture(limit: Self.captureBytes),
             deathSignal: SIGKILL)
         var isFarEnough = false
+        var pace = TransferPace()
         let exit = try child.finish(every: isDryRun ? Self.dryRunInterval : Self.pollInterval) {
             !isFarEnough && !context.cancellation.isCancelled
         } onOutput: { _, piece in
             onOutput?(piece)
             guard let progress = Self.progress(String(decoding: piece, as: UTF8.self)) else { return }
-            if isDryRun { isFarEnough = true } else { context.tell(.copied(progress)) }
+            if isDryRun { isFarEnough = true } else { context.tell(.copied(pace.timing(progress))) }
         }
         if exit == nil { try context.cancellation.check(doing) }
         let said = child.captured(.error).split(whereSeparator: \.isNewline).map(String.init)
-            .filter { !$0.contains(" kB (") }
+            .filter { !$0.contains(" kB (") && !$0.hasSuffix("not removed at user's request") }
         guard isFarEnough || exit?.isSuccess == true else {
             let text = said.joined(separator: "\n")
             throw PostgresError.refused(doing, instance.cause(ofFailed: program, saying: text))

@@ -20,6 +20,8 @@ final class Verified: Sendable {
         /// Runs in a row that ended with a crash soon after their start.
         var shortRuns = 0
         var analyzedUpgrade: String?
+        /// The WAL that a base backup had received when it filled the disk.
+        var cloneWAL: UInt64 = 0
     }
 
     private let state = Mutex(State())
@@ -57,6 +59,9 @@ final class Verified: Sendable {
         }
     }
     func note(_ memory: ArchiveMemory) { state.withLock { $0.archive = memory } }
+
+    func note(cloneWAL bytes: UInt64) { state.withLock { $0.cloneWAL = bytes } }
+    func takeCloneWAL() -> UInt64 { state.withLock { exchange(&$0.cloneWAL, with: 0) } }
 
     func note(unarchived: [String]) { state.withLock { $0.unarchived = unarchived } }
     func takeUnarchived() -> [String] { state.withLock { exchange(&$0.unarchived, with: []) } }

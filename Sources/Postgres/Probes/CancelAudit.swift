@@ -44,6 +44,9 @@ public final class CancelAudit {
     /// The callers that wait for the next query of waiting commits; nil while no query is under way.
     private var nextLook: [(Bool) -> Void]?
 
+    /// Likewise for the next mark.
+    private var nextMark: [(UInt64, Set<String>) -> Void]?
+
     public init(finder: ClientFinder) { self.finder = finder }
 
     /// Whether a commit waits for a standby. One query serves all who ask while another one runs.
@@ -63,17 +66,25 @@ public final class CancelAudit {
         }
     }
 
-    /// Notes the state of all sessions.
+    /// Notes the state of all sessions. One mark serves all who ask while another one is read.
     ///
     /// - Parameter done: gets the mark's name and the hosts that clients come from; never called when
     ///   Postgres does not answer in time.
     public func mark(_ done: @escaping (UInt64, _ hosts: Set<String>) -> Void) {
+        if nextMark == nil { mark(for: [done]) } else { nextMark?.append(done) }
+    }
+
+    private func mark(for askers: [(UInt64, Set<String>) -> Void]) {
+        nextMark = askers.isEmpty ? nil : []
+        if askers.isEmpty { return }
         finder.run(Self.readMark) { [self] mark in
+            defer { self.mark(for: nextMark ?? []) }
             guard let mark else { return }
             let id = UInt64.random(in: 0...UInt64.max)
             marks[id] = mark
             finder.loop.after(Self.markLife) { [weak self] in self?.marks[id] = nil }
-            done(id, Set(mark.backends.values.map(\.host)))
+            let hosts = Set(mark.backends.values.map(\.host))
+            for done in askers { done(id, hosts) }
         }
     }
 

@@ -18,6 +18,7 @@ public final class ConnectionProbe: Sendable {
         public var advice: String?
         /// Postgres's message about a missing or corrupt file, likewise only after two probes.
         public var damage: String?
+        public var sessions: Int?
         fileprivate var lastFault: String?
         /// How many probes only log in before the next one that queries.
         fileprivate var plainTurns = 0
@@ -49,7 +50,7 @@ public final class ConnectionProbe: Sendable {
                 with: instance.clientParameters, until: .after(Self.untilItEnds))
             let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isBorrowed
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
-            fault = isPlain ? nil : try examine(session)
+            fault = isPlain ? nil : try examine(session, counting: &found.sessions)
         } catch {
             // Nothing answered. If the socket exists, its queue is full because the postmaster accepts no
             // connections.
@@ -65,8 +66,11 @@ public final class ConnectionProbe: Sendable {
     }
 
     /// - Returns: what the operator should repair; nil when nothing.
-    private func examine(_ session: Connection) throws(PostgresError) -> String? {
+    private func examine(_ session: Connection, counting sessions: inout Int?) throws(PostgresError)
+        -> String?
+    {
         let slots = try session.query(Self.slots, until: .after(Self.untilItEnds))
+        sessions = slots.value.flatMap { Int($0) }
         let unread = try session.query(SettingsWatch.unread, until: .after(Self.untilItEnds))
         return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }

@@ -9,6 +9,8 @@ final class StatusQuery {
     private let instance: PostgresInstance
     private let gate: Gate
     private var session: Connection?
+    /// A session whose query has timed out. An overloaded Postgres answers there sooner than to a new login.
+    private var lateSession: Connection?
     /// The postmaster that the session belongs to: another one's sessions are gone.
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
     private var checkedVersion: Files.Stamp?
@@ -29,6 +31,7 @@ final class StatusQuery {
     private var silenceWarning = ThrottledWarning()
     private var answerWarning = ThrottledWarning()
     private var pauseWarning = ThrottledWarning()
+    private var filesWarning = ThrottledWarning()
 
     /// The time for one query, including a new session.
     static let budget = Duration.seconds(2)
@@ -83,11 +86,15 @@ final class StatusQuery {
         if !refusesUntil.isPast, PostmasterFile(in: instance.dataDirectory)?.isReady == false {
             return remember(closed(postmaster))
         }
+        if lateSession?.resume() == true { (session, unansweredSince) = (lateSession.take(), nil) }
         let isOld = session != nil
         do {
             return remember(try ask(postmaster))
         } catch {
-            disconnect()
+            if (error as? PostgresError)?.kind == .timedOut, session?.isBorrowed == false {
+                lateSession = session
+            }
+            session = nil
             // An old session may have been ended by somebody: only a new one tells.
             if isOld, let report = try? ask(postmaster) { return remember(report) }
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
@@ -119,7 +126,7 @@ final class StatusQuery {
         return session
     }
 
-    func disconnect() { session = nil }
+    func disconnect() { (session, lateSession) = (nil, nil) }
 
     /// Takes over an operation's session, which spares the next query a login.
     func keep(_ session: Connection) { self.session = session }
@@ -174,7 +181,7 @@ final class StatusQuery {
             upkeep = (session.isBorrowed, facts.hasWeakSubscriptions)
         }
         try askSettings(session, of: postmaster, &report, facts, deadline)
-        unansweredSince = nil
+        (unansweredSince, lateSession) = (nil, nil)
         return report
     }
 
@@ -200,11 +207,27 @@ final class StatusQuery {
         report.position = position
         // Without anything received in this postmaster's life there may be local WAL that is not replayed
         // yet, unless the startup process waits for more to come.
-        guard report.gate == .closed, facts.received != nil || report.hasReplayedAll else { return }
+        guard report.gate == .closed else { return }
+        guard facts.received != nil || report.hasReplayedAll else {
+            report.endInFiles = endInFiles(on: timeline, segmentBytes: facts.segmentBytes, atLeast: end)
+            return
+        }
         report.settled = position
         guard report.hasReplayedAll, let whole = facts.replayed else { return }
         let lastWhole = Position(timeline: timeline, lsn: whole)
         report.begunRecordEnd = BegunRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
+    }
+
+    /// - Parameter least: how far replay is, which after a WAL switch is beyond the last record.
+    private func endInFiles(on timeline: Timeline, segmentBytes: UInt64, atLeast least: LSN) -> Position? {
+        let wal = WALDirectory(instance.dataDirectory)
+        do {
+            let end = try WALEnd(wal: wal, timeline: timeline, segmentBytes: segmentBytes).read()
+            return end.map { Position(timeline: timeline, lsn: max($0.lsn, least)) }
+        } catch {
+            filesWarning.log("the end of the WAL can't be read from pg_wal", [("error", "\(error)")])
+            return nil
+        }
     }
 
     /// Lists the history files as of the directory's modification time. A second change within the same clock
@@ -319,20 +342,32 @@ final class StatusQuery {
         return remember(running(.unresponsive, postmaster, error))
     }
 
-    /// Reports on a standby that refuses connections and may do so for long.
+    /// Reports on a Postgres that refuses connections and may do so for long.
     private func closed(_ postmaster: Postmaster) -> PostgresReport {
         var report = running(.starting, postmaster)
+        let segment = (try? postmaster.startup()).flatMap { ReplayWatch.segment(of: $0.pid) }.map(String.init)
+        if report.gate == .closed, !report.isStopping { describeRecovery(at: segment, &report) }
         guard roleOnDisk == .standby else { return report }
-        report.replaySegment = (try? postmaster.startup()).flatMap { ReplayWatch.segment(of: $0.pid) }.map(
-            String.init)
+        report.replaySegment = segment
         if report.gate == .closed, let end = ClosedStandby(instance: instance).end {
             report.state = .standby
             (report.settled, report.position, report.replayed) = (end, end, end.lsn)
-            report.hasReplayedAll = true
+            (report.hasReplayedAll, report.endInFiles) = (true, nil)
         } else {
             report.awaitsLog = replayWatch.look(at: postmaster)?.seemsFinal == true
         }
         return report
+    }
+
+    private func describeRecovery(at segment: String?, _ report: inout PostgresReport) {
+        guard let control = try? controlData() else { return }
+        let size = control.segmentBytes
+        let end = endInFiles(on: control.timeline, segmentBytes: size, atLeast: control.position.lsn)
+        if roleOnDisk == .standby { report.endInFiles = end }
+        guard let end,
+            let number = segment.flatMap({ WALNames.segment("00000000" + $0, segmentBytes: size) })?.number
+        else { return }
+        report.recoveryLeft = min(LSN(number * size), end.lsn)...end.lsn
     }
 
     private var roleOnDisk: PostgresReport.State {

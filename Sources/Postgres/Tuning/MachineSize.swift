@@ -44,6 +44,10 @@ extension MachineSize {
     }
 }
 
+extension PostgresInstance {
+    package var memoryMegabytes: Int { get throws { try MachineSize(of: self).memoryMegabytes } }
+}
+
 /// The tightest limits of a cgroup and of those above it, in either version of cgroups.
 struct CgroupLimits {
     private(set) var memoryBytes: UInt64?

@@ -113,13 +113,16 @@ struct CatalogArchive {
     private func archive(_ paths: [String], of place: Place) throws {
         let names = files.place.directory + "/names"
         try Files.replace(names, paths.map { $0 + "\n" }.joined())
-        try UpgradeFiles.run(
-            "/bin/tar",
-            [
-                "--create", "--use-compress-program=gzip -1",
-                "--file=\(files.catalogArchive)/\(place.name).tar.gz",
-                "--directory=\(place.new)", "--no-recursion", "--files-from=\(names)",
-            ])
+        try Self.tar(
+            ["--no-recursion", "--files-from=\(names)"], in: place.new,
+            to: "\(files.catalogArchive)/\(place.name).tar.gz")
+    }
+
+    static func tar(_ selection: [String], in directory: String, to archive: String) throws {
+        let words = [
+            "--create", "--use-compress-program=gzip -1", "--file=\(archive)", "--directory=\(directory)",
+        ]
+        try UpgradeFiles.run("/bin/tar", words + selection)
     }
 
     // MARK: on a standby

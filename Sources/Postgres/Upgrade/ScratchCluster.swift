@@ -102,16 +102,17 @@ struct ScratchCluster {
         -> String?
     {
         let (programs, options) = (member.binDirectory, SessionOptions.ofUpgrade(from: member.version))
-        let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)
         let (isSuccess, said) = try instance.attempt(
             "pg_upgrade",
             [
-                "--link", "--no-sync", "--jobs=\(jobs)", "--username=\(instance.adminRole)",
+                "--link", "--no-sync", "--jobs=\(Self.jobs)", "--username=\(instance.adminRole)",
                 "--socketdir=\(instance.socketDirectory)", "--old-bindir=\(programs)", "--old-datadir=\(old)",
                 "--new-bindir=\(instance.binDirectory)", "--new-datadir=\(instance.dataDirectory)",
             ], options: options, within: nil, cancellation)
         return isSuccess ? nil : try upgradeFailure(said)
     }
+
+    static let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)
 
     /// What `pg_upgrade` said after its last step that went well, and the files that it points to. Those are
     /// gone when the operator reads this, so they go into the kept log.
@@ -151,7 +152,7 @@ extension PostgresInstance {
     /// - Parameter options: the `SessionOptions` for a program that takes no connection string.
     func attempt(
         _ name: String, _ arguments: [String], options: String? = nil, within limit: Duration?,
-        _ cancellation: Cancellation? = nil
+        _ cancellation: Cancellation? = nil, onOutput: @escaping (ArraySlice<UInt8>) -> Void = { _ in }
     ) throws -> (isSuccess: Bool, said: String) {
         var environment = PrivateServer.environment
         environment["PGOPTIONS"] = options
@@ -162,7 +163,7 @@ extension PostgresInstance {
             deathSignal: SIGKILL)
         let exit = try child.finish(
             until: limit.map(Deadline.after) ?? .never, stopping: (SIGKILL, .seconds(5)),
-            isWanted: { cancellation?.isCancelled != true })
+            isWanted: { cancellation?.isCancelled != true }, onOutput: { onOutput($1) })
         if let exit { return (exit.isSuccess, child.captured(.output) + child.captured(.error)) }
         try cancellation?.check(name)
         throw PostgresError(.timedOut, name)

@@ -16,7 +16,11 @@ struct UpgradeRehearsal {
         if let failure = try new.upgrade(from: old.instance.dataDirectory, of: instance) {
             return report.findings.append(Finding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
         }
-        report.seconds = Double(began.elapsed.milliseconds) / 1000
+        let converted = BootClock.now()
+        // With no rows, nearly all files are catalogs. A standby needs about as long again to unpack them.
+        let archive = UpgradeCheck(instance).place.directory + "/catalogs.tar.gz"
+        try CatalogArchive.tar(["."], in: new.instance.dataDirectory, to: archive)
+        report.seconds = Double((began.elapsed + converted.elapsed).milliseconds) / 1000
     }
 
     /// Leaves out what would reach beyond the copy: tablespaces, subscriptions and passwords.

@@ -58,6 +58,9 @@ struct UpgradeStep {
             _ = try Files.append("\(files.catalogArchive)/\(name)", piece)
             if piece.count < CatalogArchivePiece.bytes { return }
             offset += UInt64(piece.count)
+            if offset.isMultiple(of: 4 << 20) {
+                context.tell(.progress("\(offset.byteSize) of \(name) fetched"))
+            }
         }
     }
 
@@ -112,9 +115,16 @@ struct UpgradeStep {
         if analyzes, context.verified.analyzedUpgrade != plan.id {
             let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []
             let server = "--maintenance-db=\(instance.localParameters.asConnectionString)"
+            // Clients are back already, and keep half of the cores.
+            let pace = ["--jobs=\(ScratchCluster.jobs / 2)", "--echo"]
+            var statements = 0
             let (isSuccess, said) = try instance.attempt(
-                "vacuumdb", ["--all", "--analyze-in-stages", "--no-password", server] + kept,
-                within: nil, context.cancellation)
+                "vacuumdb", ["--all", "--analyze-in-stages", "--no-password", server] + kept + pace,
+                within: nil, context.cancellation
+            ) { [tell = context.tell] output in
+                statements += output.count { $0 == UInt8(ascii: ";") }
+                tell(.progress("vacuumdb has run \(statements) statements"))
+            }
             guard isSuccess else {
                 throw PostgresError.refused("vacuumdb", instance.cause(ofFailed: "vacuumdb", saying: said))
             }

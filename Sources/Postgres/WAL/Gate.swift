@@ -40,11 +40,13 @@ package struct Gate {
 
     /// - Parameter isSparse: new segments are not filled with zeros first, until `fillSegments`.
     package func open(to upstream: Upstream, isSparse: Bool) throws {
+        let timeout =
+            try DefaultSettings(instance: instance).streamTimeout
         var lines = [
             "[\(Self.service)]", "host=\(upstream.address)", "port=\(upstream.port)", "user=\(upstream.role)",
             "password=\(upstream.password)", "application_name=\(upstream.applicationName)",
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
-            "options=-cidle_session_timeout=0",
+            "options=-cidle_session_timeout=0" + (timeout.map { " -cwal_sender_timeout=\($0)" } ?? ""),
         ]
         lines += ClientTLS(instance).parameters(for: upstream).map { "\($0)=\($1)" }.sorted()
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
@@ -58,10 +60,10 @@ package struct Gate {
         try write(conninfo: Self.conninfo, slot: upstream.slot, isSparse: isSparse)
     }
 
-    /// The text of a service file without what needs no new connection: the password, and how the source is
-    /// verified.
+    /// The text of a service file without what needs no new connection: the password, the timeout, and how
+    /// the source is verified.
     static func identity(of serviceText: String) -> String {
-        let passing = ["password=", "ssl", "channel_binding="]
+        let passing = ["password=", "options=", "ssl", "channel_binding="]
         let lines = serviceText.split(separator: "\n").filter { line in
             !passing.contains { line.utf8.starts(with: $0.utf8) }
         }
@@ -138,6 +140,13 @@ package struct Gate {
             moves += 1
             return try set(Self.retryKey, to: nil)
         }
+    }
+
+    /// For a Postgres that is being stopped, until `close`. Readers of WAL report every 10 s by default.
+    ///
+    /// - Returns: whether the walsenders must reload their settings.
+    func shortenSenderTimeout() throws -> Bool {
+        try Self.moves.withLock { _ in try set("wal_sender_timeout", to: "'12s'") }
     }
 
     private func set(_ key: String, to value: String?) throws -> Bool {

@@ -20,11 +20,12 @@ struct WALFetcher {
     /// How many segments one rewind may fetch before a clone is the shorter way.
     static let limit = 256
     private static let pieceBytes: UInt64 = 1 << 20
+    private static let headerBytes = 40
     private static let timeout = Duration.seconds(30)
 
     /// Installs the segments in their order, as far as the first source that has `least` of them goes.
     ///
-    /// - Throws: `Impossible` when no source has so many.
+    /// - Throws: `Impossible` when no source has so many, unless the first could not be asked.
     func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
         func isEnough(_ result: (count: Int, failure: String?), from source: String) throws -> Bool {
@@ -33,26 +34,37 @@ struct WALFetcher {
             reasons.append("\(source): \(failure)")
             return result.count >= least
         }
-        for source in members ?? sources
-        where try isEnough(install(names, from: source), from: source.member.name) { return }
+        var outage: PostgresError?
+        for source in members ?? sources {
+            let (count, error) = try install(names, from: source)
+            if try isEnough((count, error?.description), from: source.member.name) { return }
+            if source == sources.first, error?.isOutage == true {
+                outage = error
+            }
+        }
         for policy in repositories {
             let result = try ArchiveReader.with(policy, at: instance, cancellation) {
                 try $0.fetch(names, into: instance.dataDirectory)
             }
             if try isEnough(result, from: policy.repository.location) { return }
         }
+        if let outage { throw outage }
         let why = reasons.joined(separator: "; ")
         throw Impossible(
             repositories.isEmpty ? "no member has WAL segment \(names[0]) any more (\(why))" : why)
     }
 
-    private func install(_ names: [String], from source: Upstream) throws -> (count: Int, failure: String?) {
+    private func install(_ names: [String], from source: Upstream) throws -> (
+        count: Int, failure: PostgresError?
+    ) {
         for (count, name) in names.enumerated() {
             do {
                 let bytes = try read(name, from: source)
-                guard isSegment(bytes, name) else { return (count, "it has other content") }
+                guard UInt64(bytes.count) == segmentBytes, begins(name, bytes) else {
+                    return (count, .refused(name, "it has other content"))
+                }
                 try Files.replaceDurably("\(wal.path)/\(name)", bytes)
-            } catch let error as PostgresError { return (count, "\(error)") }
+            } catch let error as PostgresError { return (count, error) }
         }
         return (names.count, nil)
     }
@@ -101,10 +113,16 @@ struct WALFetcher {
         return bytes
     }
 
+    /// Whether the local file of this name is that segment.
+    func holds(_ name: String) throws -> Bool {
+        let path = "\(wal.path)/\(name)"
+        return try Files.exists(path) && begins(name, Files.read(path, at: 0, count: Self.headerBytes))
+    }
+
     /// The header of the first page names the LSN, the system and the size (access/xlog_internal.h). A
     /// recycled segment still has its old header.
-    private func isSegment(_ bytes: [UInt8], _ name: String) -> Bool {
-        guard UInt64(bytes.count) == segmentBytes,
+    private func begins(_ name: String, _ bytes: [UInt8]) -> Bool {
+        guard bytes.count >= Self.headerBytes,
             let segment = WALNames.segment(name, segmentBytes: segmentBytes)
         else { return false }
         func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }

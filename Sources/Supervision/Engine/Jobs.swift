@@ -6,6 +6,8 @@ struct Job: Sendable {
     let order: PostgresOrder
     let since: Instant
     fileprivate(set) var progress: String?
+    /// When `progress` last changed.
+    fileprivate(set) var progressedAt: Instant?
     /// A clone that copies nothing yet passes its turn to another member.
     fileprivate(set) var isWaiting = false
     fileprivate(set) var isCancelled = false
@@ -65,13 +67,27 @@ struct Jobs: Sendable {
         return foreground
     }
 
+    /// - Returns: the checkpoint of a switchover, if one runs.
+    mutating func cancelSwitchoverCheckpoint() -> Job? {
+        guard case .checkpoint(.some, _)? = checkpoint?.order else { return nil }
+        checkpoint?.isCancelled = true
+        return checkpoint
+    }
+
+    func isCancelledCheckpoint(_ id: JobID) -> Bool {
+        checkpoint?.id == id && checkpoint?.isCancelled == true
+    }
+
     /// - Returns: the job, when an event about its progress is due.
     mutating func progressed(_ id: JobID, _ text: String, isWaiting: Bool, at now: Instant) -> Job? {
-        guard let job = foreground, job.id == id else { return nil }
-        foreground?.progress = text
-        foreground?.isWaiting = isWaiting
+        let lane: OrderKind.Lane =
+            checkpoint?.id == id ? .checkpoint : upgrade?.id == id ? .upgrade : .foreground
+        guard let job = self[lane], job.id == id else { return nil }
+        if job.progress != text { self[lane]?.progressedAt = now }
+        self[lane]?.progress = text
+        self[lane]?.isWaiting = isWaiting
         guard now - (job.progressRecordedAt ?? job.since) >= Self.progressInterval else { return nil }
-        foreground?.progressRecordedAt = now
+        self[lane]?.progressRecordedAt = now
         return job
     }
 

@@ -128,7 +128,7 @@ extension Node {
 
     /// Whether the member was recently given the term and did not take over. A mere preference for that
     /// member is not worth a second try.
-    private func wasAskedInVain(_ member: MemberID) -> Bool {
+    func wasAskedInVain(_ member: MemberID) -> Bool {
         failover.wasTransferred(to: member, within: raft.timings.lease * 10, at: now)
     }
 

@@ -5,12 +5,13 @@ import Consensus
 /// How well and how soon a member would serve as primary. It counts for more than WAL that can be fetched.
 struct Merit: Comparable {
     let grade: Readiness.Grade
-    let writesSoon: Bool
+    /// See `Node.replayRank`.
+    let replayRank: Int
 
-    static let best = Merit(grade: .ready, writesSoon: true)
+    static let best = Merit(grade: .ready, replayRank: 0)
 
     static func < (left: Merit, right: Merit) -> Bool {
-        left.grade == right.grade ? !left.writesSoon && right.writesSoon : left.grade < right.grade
+        left.grade == right.grade ? left.replayRank > right.replayRank : left.grade < right.grade
     }
 }
 
@@ -21,15 +22,7 @@ extension DataState {
 
 extension Node {
     func merit(of member: MemberID) -> Merit {
-        Merit(grade: grade(of: member), writesSoon: !hasMuchToReplay(member))
-    }
-
-    /// Whether promoting the member would block writes for long, because it must first replay its WAL.
-    func hasMuchToReplay(_ member: MemberID) -> Bool {
-        guard let document, let report = member == me ? ownReport() : report(of: member)?.report else {
-            return false
-        }
-        return report.unreplayed > document.maximumLagOnFailover
+        Merit(grade: grade(of: member), replayRank: replayRank(of: member))
     }
 
     /// Why this member may not lead now; nil when it may.

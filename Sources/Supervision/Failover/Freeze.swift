@@ -69,6 +69,12 @@ extension Rule {
         })
 }
 
+extension FreezeAnswer {
+    mutating func stillReplays(upTo end: Position) {
+        (endInFiles, unpromotable) = (end, unpromotable ?? "it still replays its WAL")
+    }
+}
+
 extension Node {
     /// Whether this leader must make a new primary, for which the members must first be frozen.
     var needsFreeze: Bool {
@@ -142,6 +148,7 @@ extension Node {
             isLastPrimary: document?.primary?.member == me, lastPrimary: peers.lastPrimary)
         answer.begunRecordEnd = postgres.report?.begunRecordEnd
         answer.system = systemToTell
+        if case .pending = verdict, let end = frozenEndInFiles { answer.stillReplays(upTo: end) }
         if owed.leader == me {
             guard store.ledger.isDataDurable else { return failover.repeatFreezeAnswer() }
             leadership?.promotion.heard(answer, from: me)
@@ -171,6 +178,17 @@ extension Node {
         if isOnLostBranch(settled) { return .noData }
         // A partial record past the fork must not disqualify the rest of the WAL.
         return .frozen(document?.standing(of: settled) == .diverged ? walEnd ?? settled : settled)
+    }
+
+    /// Where the WAL ends at the latest, if nothing but replay keeps the verdict pending.
+    private var frozenEndInFiles: Position? {
+        guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed, isAlive,
+            armedEpoch == nil, !mustInstall, !mustUndo, !isOnLostBranch(end),
+            document?.standing(of: end) != .diverged,
+            // Any other order may add WAL that the report does not show.
+            jobs.foreground == nil || jobs.foreground?.order == .freeze
+        else { return nil }
+        return end
     }
 
     /// Why the local Postgres is down and stays down for now. It receives and acknowledges nothing, and the

@@ -71,6 +71,21 @@ struct Promotion: Sendable {
         answers.removeAll { $0.member == member }
         answers.append((member, answer))
         answers.sort { $0.member < $1.member }
+        countEndsInFiles()
+    }
+
+    /// A member that still replays counts as frozen once another, which could be promoted, holds all that its
+    /// files may hold. So no WAL has to come from it, and a bound that is too high does no harm.
+    private mutating func countEndsInFiles() {
+        for index in answers.indices {
+            guard case .pending = answers[index].answer.verdict, let end = answers[index].answer.endInFiles
+            else { continue }
+            let isCovered = answers.contains { _, other in
+                guard case .frozen(let theirs) = other.verdict else { return false }
+                return other.unpromotable == nil && theirs.timeline >= end.timeline && theirs.lsn >= end.lsn
+            }
+            if isCovered { answers[index].answer.verdict = .frozen(end) }
+        }
     }
 
     mutating func majorityFroze(at now: Instant) { majorityFrozenAt = now }

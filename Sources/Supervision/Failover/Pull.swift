@@ -21,7 +21,7 @@ extension Rule {
 }
 
 extension Node {
-    /// The timeout of one pull. Only the tail of the WAL is missing, but the leader may be far behind.
+    /// The timeout of one pull without progress. Postgres fetches nothing before it has replayed what it has.
     static let pullTime = Duration.seconds(10)
 
     /// The member to pull from: the one with the most WAL beyond `position`, that of the chosen successor.
@@ -49,7 +49,9 @@ extension Node {
 
     /// Whether this leader streams from a frozen member, within `pullTime`, and still lacks some of its WAL.
     var isPulling: Bool {
-        guard let pull = leadership?.promotion.pull, now - pull.since < Node.pullTime else { return false }
+        guard let pull = leadership?.promotion.pull,
+            now - max(pull.since, replay.advancedAt ?? pull.since) < Node.pullTime
+        else { return false }
         guard let mine = postgres.report?.position, let document else { return true }
         return document.isFresher(pull.position, than: mine)
     }

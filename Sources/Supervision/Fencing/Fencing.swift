@@ -59,12 +59,12 @@ extension Rule {
         name: "doomed-release",
         why: "Killed processes that wait for a disk never write again, so the lease need not expire first.",
         applies: { node in
-            node.isLeader && node.isDoomed && node.armedEpoch == nil && !node.switchover.isRunning
-                && node.restartCandidate != nil
+            node.isLeader && node.isDoomed && node.armedEpoch == nil
+                && (node.switchover.isClosed || !node.switchover.isRunning && node.restartCandidate != nil)
         },
         action: { node in
             .release(
-                to: node.restartCandidate,
+                to: node.switchover.run?.target ?? node.restartCandidate,
                 "all that is left of Postgres on \(node.me) is killed and only waits for the kernel")
         })
 

@@ -117,15 +117,10 @@ extension Node {
         }
         var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes.byteSize) are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {
-            text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(Node.roughly(seconds))"
+            let time = Duration.seconds(1).scaled(by: seconds)
+            text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(time.roughly)"
         }
         return survey.isEmpty ? text : "\(text). \(survey)"
-    }
-
-    private static func roughly(_ seconds: Double) -> String {
-        let units: [(length: Double, name: String)] = [(86400, "days"), (3600, "h"), (60, "min")]
-        let unit = units.first { seconds >= 2 * $0.length } ?? (1, "s")
-        return "\(Int(min(seconds / unit.length, 9999))) \(unit.name)"
     }
 
     mutating func tellOfDiskSpace() {

@@ -67,7 +67,7 @@ struct DiskSpace: Sendable {
     /// What the last round has found; empty when it failed, and nil before the first.
     private(set) var survey: String?
     var full = FullStandby()
-    private var lastRound: Instant?
+    private var nextRound: Instant?
     private var lastCheckpoint: Instant?
     private var samples: (older: Sample, newer: Sample, last: Sample)?
 
@@ -87,16 +87,18 @@ struct DiskSpace: Sendable {
         let margin = margin ?? .max
         isFilling = margin <= 10 || isFilling && margin < 15
         isSaving = isFilling || isSaving && margin < 25
-        if !isFilling { (survey, lastRound, lastCheckpoint) = (nil, nil, nil) }
+        if !isFilling { (survey, nextRound, lastCheckpoint) = (nil, nil, nil) }
     }
 
-    mutating func roundEnded(_ plan: RoomPlan, finding: String?, at now: Instant) {
-        (survey, lastRound) = (finding ?? "", now)
+    mutating func roundEnded(_ plan: RoomPlan, finding: String?, begun: Instant, at now: Instant) {
+        // A round walks all files twice. One that ends writers can't wait.
+        let rest = plan.onlyWriter == nil ? (now - begun) * 4 : .zero
+        (survey, nextRound) = (finding ?? "", now + max(Self.roundInterval, rest))
         if plan.checkpoints { lastCheckpoint = now }
     }
 
     func isRoundDue(at now: Instant) -> Bool {
-        isFilling && lastRound.map { now - $0 >= Self.roundInterval } ?? true
+        isFilling && nextRound.map { now >= $0 } ?? true
     }
 
     func isCheckpointDue(at now: Instant) -> Bool {

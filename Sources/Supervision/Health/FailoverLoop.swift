@@ -45,7 +45,7 @@ extension Node {
         return health.primaryFault?.kind == kind.rawValue
     }
 
-    private var hasMetLoop: Bool {
+    var hasMetLoop: Bool {
         leadership?.primary.lastFaultAt != nil && health.primaryFault?.count ?? 0 >= Node.loopLength
     }
 

@@ -4,13 +4,14 @@ import Consensus
 extension Node {
     /// "Postgres is unresponsive: …", with its own error where it gave one.
     var postgresCondition: String {
-        "Postgres is \(postgres.state.rawValue)" + (postgres.report?.error.map { ": \($0)" } ?? "")
+        let detail = postgres.report?.error ?? replayText
+        return "Postgres is \(postgres.state.rawValue)" + (detail.map { ": \($0)" } ?? "")
     }
 
     /// Why a standby does not know where its WAL ends.
     var unsettledReason: String {
         postgres.report?.error.map { "the agent can't query Postgres: \($0)" }
-            ?? "local WAL is being replayed"
+            ?? replayText ?? "local WAL is being replayed"
     }
 
     /// Why the local Postgres is unusable until an operator acts; nil when it works or is making progress.

@@ -84,6 +84,8 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     public var without: [MemberID]?
     /// The version of the document that holds the request. A status of an older version does not reflect it.
     public var document: Version?
+    /// Of a switchover's dry run: how long writes are expected to stop.
+    public var downtimeSeconds: Double?
 
     /// The content as it is printed.
     public var lines: [String] { content.map(\.printed) }
@@ -92,6 +94,7 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     private enum CodingKeys: String, CodingKey {
         case verdict, reason, reasonCode, target, without, document
         case content = "lines"
+        case downtimeSeconds = "downtime_seconds"
     }
 
     public init(

@@ -98,6 +98,8 @@ public enum EventKind: String, CaseIterable, Sendable {
     case voteTaken = "vote-taken"
     case walSpaceAgain = "wal-space-again"
     case walSpaceLow = "wal-space-low"
+    case workGoesOn = "work-goes-on"
+    case workStalled = "work-stalled"
     case writesAgain = "writes-again"
     case writesStuck = "writes-stuck"
     case wrongCluster = "wrong-cluster"

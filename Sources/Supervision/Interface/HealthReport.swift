@@ -20,6 +20,8 @@ public struct HealthReport: Hashable, Codable, Sendable {
     public var walSegmentBytes: UInt64
     /// The fullest of the disks with the data, the WAL and the tablespaces; nil when unknown.
     public var disk: DiskUse?
+    /// How many clients are connected; nil when unknown.
+    public var sessions: Int?
 
     public init(
         takenAt: Instant, connectionSilence: Duration = .zero, storageSilence: Duration = .zero,

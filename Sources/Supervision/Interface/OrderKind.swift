@@ -61,7 +61,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .promote: "promoting Postgres"
         case .clone: "cloning the data directory"
         case .rewind: "rewinding the data directory"
-        case .fetchWAL: "fetching WAL from the backup repository"
+        case .fetchWAL: "fetching WAL"
         case .configure: "configuring Postgres"
         case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"

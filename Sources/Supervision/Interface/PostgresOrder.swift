@@ -14,8 +14,10 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case startPrimary(ManagedConfiguration)
     /// Fast stop through the guard, which kills Postgres after `bound`. Ends with proof of death. Before the
     /// stop, open sessions may finish their work for as long as `draining` says. Standbys with an application
-    /// name in `leavingBehind` are not waited for, and may lack the end of the WAL.
-    case stop(bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [])
+    /// name in `leavingBehind` are not waited for, and may lack the end of the WAL. A patient stop counts
+    /// `bound` only from the last progress of the shutdown checkpoint.
+    case stop(
+        bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [], isPatient: Bool = false)
     /// Close the gate, end the walreceiver, and wait until the position is settled.
     case freeze
     /// Open the gate towards this upstream (also from another one, without a restart).
@@ -38,8 +40,9 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case tendSlots(SlotCare)
     /// Stage copies of the primary's logical slots. The next start of this standby's Postgres loads them.
     case fetchSlots(SlotFetchPlan)
-    /// Run a checkpoint. With `successor`, the next primary's application name, switch to a new WAL segment
-    /// afterwards. The Postgres at `warming` reads meanwhile what is in this one's shared buffers.
+    /// Run a checkpoint. With `successor`, the next primary's application name, repeat it as
+    /// `CheckpointRounds` says and switch to a new WAL segment. The Postgres at `warming` reads meanwhile
+    /// what is in this one's shared buffers.
     case checkpoint(successor: String? = nil, warming: Upstream? = nil)
     /// On the primary: archive what former primaries have left, and find how far the archive is complete.
     case archive(ArchivePlan)
@@ -115,6 +118,8 @@ public struct RewindPlan: Hashable, Codable, Sendable {
     public var source: Upstream
     /// Other members that may have WAL from before the fork that both this member and the source lack.
     public var siblings: [Upstream]
+    /// Are asked for WAL that no member has.
+    public var repositories: [BackupPolicy] = []
     public var systemIdentifier: UInt64
     /// The divergence according to the document. What Postgres' own tools find must agree.
     public var divergence: Divergence
@@ -202,6 +207,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var slots: SlotReport?
     /// After `stop`: how long sessions were drained.
     public var drainTime = Duration.zero
+    /// After a `checkpoint` with a successor: `CheckpointRounds.shortest`.
+    public var checkpointTime: Duration?
     /// After `archive`.
     public var archive: ArchiveOutcome?
     /// After `surveySource`.

@@ -39,6 +39,9 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// exhausted. After a clean stop it is the end of the shutdown checkpoint. Nil when not known for sure
     /// (protocol: Freeze).
     public var settled: Position?
+    /// While a standby's replay behind a closed gate has not shown `settled` yet: no complete record in
+    /// pg_wal ends later. Nil when the files do not tell, and in crash recovery, after which the WAL grows.
+    public var endInFiles: Position?
     /// Primary: the flush position. Standby: the greater of received and replayed.
     public var position: Position?
     public var replayed: LSN?
@@ -88,6 +91,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var isSuspended = false
     /// While Postgres starts: the WAL segment that replay is at, without its timeline. Later ones sort later.
     public var replaySegment: String?
+    /// While Postgres starts, in either role: from the beginning of that segment to the end of the WAL.
+    public var recoveryLeft: ClosedRange<LSN>?
     /// Set when Postgres runs with the cluster's previous settings, because it did not start with the new.
     public var refusedSettings: RefusedSettings?
     /// Primary: how many members can stream from it, beside the users' own slots; nil when not known.

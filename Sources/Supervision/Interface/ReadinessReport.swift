@@ -4,7 +4,7 @@ public import Consensus
 public enum ReadinessCheck: String, CaseIterable, Sendable {
     case login, tls, rules, libraries, writes, programs, start, space, proxy, replication, checksums
     // The node concludes these from what it knows.
-    case postgres, state, agent, role
+    case postgres, state, agent, role, replay
     /// The running Postgres has not been tried yet.
     case pending
 }

@@ -62,9 +62,14 @@ public struct ClusterDocument: RegisterDocument {
         var formerSource: [SourceLogin.Host]?
         /// Nil unless the cluster began as a standby cluster.
         var keepsOperatorPassword: Bool?
+        /// Nil is the default, and 0 is off.
+        var maximumReplayMilliseconds: Int64?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
+
+    /// `maximum_replay_time` of a document that has none.
+    private static let usualReplayTime = Duration.seconds(60)
 
     /// Always one element. An array gives copy-on-write, and its `==` checks for shared storage first.
     private var cell: [Content]
@@ -257,6 +262,17 @@ public struct ClusterDocument: RegisterDocument {
     var keepsOperatorPassword: Bool {
         get { cell[0].keepsOperatorPassword ?? false }
         set { cell[0].keepsOperatorPassword = newValue ? true : nil }
+    }
+    /// Nil is off.
+    public var maximumReplayTime: Duration? {
+        get {
+            let time = cell[0].maximumReplayMilliseconds.map { .milliseconds($0) } ?? Self.usualReplayTime
+            return time == .zero ? nil : time
+        }
+        set {
+            let isDefault = newValue == Self.usualReplayTime
+            cell[0].maximumReplayMilliseconds = isDefault ? nil : newValue?.milliseconds ?? 0
+        }
     }
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? {

@@ -135,6 +135,8 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     public var lastPrimary: Position?
     /// If the WAL ends with a partial record: where that record would end.
     public var begunRecordEnd: LSN?
+    /// Beside `pending`, from a member that is frozen and only replays: see `PostgresReport.endInFiles`.
+    public var endInFiles: Position?
     /// See `Beacon.system`.
     public var system: UInt64?
 }

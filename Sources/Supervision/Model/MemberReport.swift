@@ -7,6 +7,12 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var role: MemberRole
     public var position: Position?
     public var replayed: LSN?
+    /// See `PostgresReport.endInFiles`.
+    public var endInFiles: Position?
+    /// The expected time to replay the WAL that the member holds; nil while that is unknown.
+    public var replayMilliseconds: Int64?
+    /// See `Node.isProgressing`.
+    public var isProgressing: Bool?
     public var streaming: Bool
     public var frozenTerm: Term
     public var systemIdentifier: UInt64?
@@ -80,11 +86,11 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// Drops the positions unless they belong to this system identifier. Nil keeps them.
     mutating func keepPositions(of system: UInt64?) {
         guard let system, system != systemIdentifier else { return }
-        (position, replayed, archivedUpTo, streaming) = (nil, nil, nil, false)
+        (position, replayed, endInFiles, archivedUpTo, streaming) = (nil, nil, nil, nil, false)
     }
 
     /// Bytes of WAL that the member has received and must replay before it can take writes.
-    var unreplayed: UInt64 { position.flatMap { replayed?.behind($0.lsn) } ?? 0 }
+    var unreplayed: UInt64 { (endInFiles ?? position).flatMap { replayed?.behind($0.lsn) } ?? 0 }
 
     public init(
         dataState: DataState, state: MemberState, role: MemberRole, streaming: Bool, frozenTerm: Term,

@@ -44,7 +44,7 @@ struct LocalPostgres: Sendable {
         if var known = report, known.state != .absent, known.state != .stopped {
             known.state = .stopped
             known.gate = .closed
-            known.settled = nil
+            (known.settled, known.endInFiles) = (nil, nil)
             (known.streaming, known.wasStartedPaused) = (false, false)
             (known.unpromotable, known.isBelowRequirements, known.pendingRestart) = (nil, false, [])
             report = known

@@ -63,6 +63,16 @@ extension Rule {
             return .order(.startPrimary(configuration))
         })
 
+    static let abandonRecovery = Rule(
+        name: "abandon-recovery",
+        why: "A standby has replayed its WAL before the primary's crash recovery is over, so it takes over.",
+        applies: { $0.isOutrunInRecovery },
+        action: { node in
+            let reason = "\(node.restartCandidate?.name ?? "a standby") can write sooner"
+            // A start that finds Postgres dead would look for the cause in its settings.
+            return node.jobs.foreground == nil ? .kill(reason) : .cancelOrder(reason)
+        })
+
     static let awaitPrimary = Rule(
         name: "await-primary",
         why: "Postgres must finish starting, crash recovery included, before it accepts writes.",
@@ -105,6 +115,7 @@ extension Rule {
                 && node.leadership?.primary.isCheckpointed == false
                 && node.postgres.report?.checkpointTimeline != node.document?.primary?.timeline
                 && node.mayTry(.checkpoint) && !node.isOpeningUnderWay
+                && (node.isOpen || node.isRewindAwaited)
         },
         action: { _ in .order(.checkpoint()) })
 
@@ -120,10 +131,30 @@ extension Node {
     /// After this many starts in a row that do not open the primary, another member should lead.
     static let restartLimit = 2
 
+    /// Only that justifies a forced checkpoint before the opening. During one the checkpointer reads no
+    /// settings, so commits would wait for a standby that has been dropped.
+    fileprivate var isRewindAwaited: Bool {
+        guard let document, let leadership else { return false }
+        // Another standby follows soon, or is dropped.
+        let opensWithoutRewind =
+            document.leastAcknowledgements == 0 && now - leadership.startedAt < settings.syncDrop * 10
+            && document.durability.target.members.contains {
+                $0 != me && $0 != formerPrimary && isReachable($0)
+            }
+        return !opensWithoutRewind
+            && peers.reports.contains { heard in
+                guard heard.member != me, isReachable(heard.member), heard.report.endInFiles == nil else {
+                    return false
+                }
+                let standing = heard.report.position.flatMap { document.standing(of: $0) }
+                return heard.report.dataState == .rewinding || standing == .diverged || standing == .unknown
+            }
+    }
+
     /// Whether another member can take over at once with every acknowledged write. The local Postgres would
     /// need crash recovery, which has no time bound.
     private var canBeSucceeded: Bool {
-        guard let document, document.durability.isQuorum, requests.restart == nil,
+        guard let document, document.durability.isQuorum, requests.restart?.phase != .stopOrdered,
             let successor = restartCandidate,
             document.durability.counts(successor), !hasMuchToReplay(successor)
         else { return false }
@@ -133,6 +164,18 @@ extension Node {
             }
             return there >= syncSet.frozenNeeded
         }
+    }
+
+    /// Crash recovery and the standbys' replay run side by side, and the first to finish takes the writes.
+    fileprivate var isOutrunInRecovery: Bool {
+        guard postgres.state == .starting, holdsPrimacy, armedEpoch == raft.term,
+            let run = leadership?.primary,
+            run.restarts > 0, !run.isStoppedForUpgrade, !isStopping, !hasMetLoop
+        else { return false }
+        // A last primary that reopens gets the time of an ordinary start.
+        let hasHadItsTurn =
+            jobs.foreground.map { $0.order.kind == .startPrimary && run.diedAt != nil } ?? true
+        return hasHadItsTurn && canBeSucceeded && restartCandidate.map(wasAskedInVain) == false
     }
 
     /// Whether this primary should give up its role: its Postgres is not back, and another member may do

@@ -96,6 +96,7 @@ extension Node {
         if let why = hang ?? refusal {
             faults.append(ReadinessFault(.postgres, why, remedy: "`matriarch explain \(me)`"))
         }
+        if let replayFault { faults.append(replayFault) }
         if let unwrittenReason {
             let remedy = "make room in state_directory, or make it writable"
             faults.append(ReadinessFault(.state, unwrittenReason, remedy: remedy))

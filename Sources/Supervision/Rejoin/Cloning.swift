@@ -1,14 +1,19 @@
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",
-        why: "A clone or rewind is cancelled when the primary changes or the node stops.",
+        why: "A clone or rewind is cancelled when its source is of no more use or the node stops.",
         applies: { node in
-            guard let source = node.jobs.foreground?.order.source, node.jobs.foreground?.isCancelled == false
-            else {
+            guard let job = node.jobs.foreground, let source = job.order.source, !job.isCancelled else {
                 return false
             }
-            return node.isStopping
-                || (node.hasOpenLineage && node.document?.primary?.timeline != source.timeline)
+            if node.isStopping { return true }
+            guard node.hasOpenLineage, node.document?.primary?.timeline != source.timeline else {
+                return false
+            }
+            // A standby or a repository goes on serving a clone, and a source that can't ends it by itself.
+            guard case .clone(let plan) = job.order else { return true }
+            return job.isWaiting || !node.isReachable(source.member)
+                || plan.systemIdentifier != node.document?.systemIdentifier
         },
         action: { .cancelOrder($0.isStopping ? "the node is being stopped" : "the primary has changed") })
 

@@ -122,8 +122,8 @@ extension Rule {
         action: { node in
             if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
                 let advice = node.postgres.report?.unpromotable == nil ? Node.fullDiskAdvice : ""
-                return .wait(
-                    node.hasFullDisk ? "its disk is full" + advice : node.sourceWait ?? "not streaming yet")
+                let wait = node.sourceWait ?? node.replayText ?? "not streaming yet"
+                return .wait(node.hasFullDisk ? "its disk is full" + advice : wait)
             }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)
         })
@@ -202,7 +202,7 @@ extension Node {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
             && (freshBeacon?.opened == true || view.followsSource && !isLeader)
-            && postgres.report?.streaming == false && !isWorkingOffDelay
+            && postgres.report?.streaming == false && !isWorkingOffDelay && !isWorkingOffBacklog
         guard health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now) else { return }
         let primary = document?.primary?.member.name ?? "the primary"
         guard health.isCutOff else {

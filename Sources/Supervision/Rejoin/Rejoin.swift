@@ -13,6 +13,8 @@ struct Rejoin: Sendable {
     private(set) var damagedSources: [MemberID] = []
     /// The files of those clones. They are reported for a while, so that their owners check them.
     private var damage: (files: [String], until: Instant)?
+    /// `Node.ownReplayLag` when WAL was last fetched for this copy.
+    private(set) var lagAtFetch: UInt64?
     /// On the primary. The turns outlive a term, as the clones do.
     var cloneTurns = CloneTurns()
 
@@ -39,7 +41,8 @@ struct Rejoin: Sendable {
     }
 
     mutating func dataGivenUp(for state: DataState) { isRewindAhead = state == .rewinding }
-    mutating func copied() { (isFreshCopy, damagedSources) = (true, []) }
+    mutating func copied() { (isFreshCopy, damagedSources, lagAtFetch) = (true, [], nil) }
+    mutating func fetching(atLag bytes: UInt64?) { lagAtFetch = bytes }
     mutating func observe(_ state: DataState) { if state == .valid { isFreshCopy = false } }
     mutating func rewindEnded() { isRewindAhead = false }
 }

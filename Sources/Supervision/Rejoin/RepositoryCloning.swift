@@ -17,6 +17,8 @@ public struct WALFetchPlan: Hashable, Codable, Sendable {
     public var end: Position
     /// Where the primary's WAL begins.
     public var oldest: LSN
+    /// Set while Postgres still replays: the primary's position. Its complete segments are fetched too.
+    public var newest: LSN?
 }
 
 extension Rule {
@@ -54,14 +56,18 @@ extension Node {
     }
 
     fileprivate var walFetchPlan: WALFetchPlan? {
-        guard let document, let source = view.joiningUpstream, let end = walEnd, let oldest = missingWAL
+        guard let source = view.joiningUpstream, let end = walEnd, let oldest = missingWAL
         else {
             return nil
         }
+        return WALFetchPlan(policies: repositoriesToRead, source: source, end: end, oldest: oldest)
+    }
+
+    /// The soundest comes first.
+    var repositoriesToRead: [BackupPolicy] {
+        guard settings.usesRepository, let document else { return [] }
         let ranks = document.repositories.sorted { one, _ in one == document.soundestRepository }
-        return WALFetchPlan(
-            policies: ranks.compactMap { document.backups($0)?.policy }, source: source, end: end,
-            oldest: oldest)
+        return ranks.compactMap { document.backups($0)?.policy }
     }
 
     func chooseBackup(for plan: inout ClonePlan) {

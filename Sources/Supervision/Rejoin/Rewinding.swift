@@ -2,7 +2,7 @@ extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",
         applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead && $0.isAlive },
-        action: { .order(.stop(bound: $0.settings.stopTimeout)) })
+        action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: true)) })
 
     static let rewind = Rule(
         name: "rewind",
@@ -131,7 +131,8 @@ extension Node {
         let others = document.members.filter { $0.kind == .data && $0.id != me && $0.id != source.member }
         let siblings = others.map { redirecting(source, to: $0) }
         return RewindPlan(
-            member: me, source: source, siblings: siblings, systemIdentifier: system, divergence: divergence)
+            member: me, source: source, siblings: siblings, repositories: repositoriesToRead,
+            systemIdentifier: system, divergence: divergence)
     }
 
     mutating func concludeRewind(_ outcome: PostgresOutcome) {

@@ -10,6 +10,7 @@ extension Node {
         watchReadiness()
         tellOfDiskSpace()
         watchStream()
+        watchSlowWork()
         rejoin.observe(store.data.state)
         alarmOnUnusableData()
         watchFailures()

@@ -82,6 +82,9 @@ extension Node {
             let lag = theirs.behind(newest.lsn)
             merits.append(lag == 0 ? "has no lag" : "is \(lag) bytes behind")
         }
+        if hasMuchToReplay(member.id) {
+            merits.append("needs about \(replayTime(of: member.id).roughly) to replay its WAL")
+        }
         return merits.joined(separator: ", ")
     }
 
@@ -211,8 +214,10 @@ extension Node {
             let others = Array(successors.dropFirst())
             let instead = others.isEmpty ? "" : " (\(Node.either(others)), if it has more WAL by then)"
             let fault = readinessFault(of: successors[0]).map { ", although it is not ready (\($0.reason))" }
+            let downtime = downtime(until: successors[0], without: members)
+            loss.downtimeSeconds = Double(downtime.milliseconds) / 1000
             loss.text =
-                "\(successors[0]) takes over\(instead)\(fault ?? ""), "
+                "\(successors[0]) takes over in about \(downtime.roughly)\(instead)\(fault ?? ""), "
                 + "\(document.durability.priceOfFailover); after that \(then)"
         case .stops(let reason):
             loss.outcome = .writesStop

@@ -45,10 +45,13 @@ public struct Explanation: Hashable, Codable, Sendable {
         /// Whether writes would survive any one loss after this one.
         public var bearsAnother: Bool
         public var text: String
+        /// Of a takeover: how long writes are expected to stop.
+        public var downtimeSeconds: Double?
 
         enum CodingKeys: String, CodingKey {
             case lost, outcome, successors, text
             case bearsAnother = "bears_another"
+            case downtimeSeconds = "downtime_seconds"
         }
     }
 

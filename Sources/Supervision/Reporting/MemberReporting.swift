@@ -24,6 +24,9 @@ extension Node {
             frozenTerm: store.data.frozenTerm, agentVersion: settings.agentVersion)
         report.position = postgres.report?.position ?? postgres.report?.settled
         report.replayed = postgres.report?.replayed
+        report.endInFiles = postgres.report?.endInFiles
+        report.replayMilliseconds = replay.expected?.milliseconds
+        if isProgressing { report.isProgressing = true }
         report.systemIdentifier = postgres.report?.systemIdentifier
         report.version = postgres.report?.version
         if let unfit = unfitToTakeOver { (report.unfit, report.unfitCode) = (unfit.text, unfit.code) }

@@ -93,8 +93,13 @@ extension Node {
     private func imaginedAnswer(_ report: MemberReport) -> FreezeAnswer {
         var verdict = FreezeAnswer.Verdict.noData
         if report.dataState == .valid, let position = report.position { verdict = .frozen(position) }
-        return FreezeAnswer(
+        var answer = FreezeAnswer(
             term: raft.term, verdict: verdict, dataState: report.dataState, unpromotable: report.unfit,
             isLastPrimary: false, lastPrimary: peers.lastPrimary)
+        if report.dataState == .valid, let end = report.endInFiles {
+            answer.verdict = .pending(report.reason ?? "it replays its WAL")
+            answer.stillReplays(upTo: end)
+        }
+        return answer
     }
 }

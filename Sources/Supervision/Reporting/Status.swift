@@ -113,6 +113,10 @@ extension Node {
         (line.reason, line.reasonCode) = (heard.report.reason, heard.report.reasonCode)
         line.pendingSettings = heard.report.pendingRestart ?? []
         line.isReplayPaused = heard.report.isReplayPaused
+        if reachable {
+            line.replaySeconds = heard.report.replayMilliseconds.map { Double($0) / 1000 }
+            line.isProgressing = heard.report.isProgressing
+        }
         line.walFreeBytes = heard.report.walFreeBytes
         line.diskPercent = heard.report.diskPercent
         line.unprotectedSlots = heard.report.unprotectedSlots ?? []

@@ -36,6 +36,10 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var lsn: LSN?
         public var lagBytes: UInt64?
         public var lagSeconds: Double?
+        /// The expected time to replay the WAL that a standby holds; nil while that is unknown.
+        public var replaySeconds: Double?
+        /// Slow work goes on there, such as replay or a checkpoint; nil otherwise.
+        public var isProgressing: Bool?
         public var version: String?
         public var agentVersion: String?
         public var reachable: Bool
@@ -82,6 +86,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
             case updated, reason, tags, serving, upstream, zone
             case lagBytes = "lag_bytes"
             case lagSeconds = "lag_seconds"
+            case replaySeconds = "replay_seconds"
+            case isProgressing = "progressing"
             case agentVersion = "agent_version"
             case ageMilliseconds = "age_ms"
             case createdSeconds = "created_seconds"
@@ -236,6 +242,8 @@ extension StatusReport.Line {
         try keys.encode(lsn, forKey: .lsn)
         try keys.encode(lagBytes, forKey: .lagBytes)
         try keys.encode(lagSeconds, forKey: .lagSeconds)
+        try keys.encode(replaySeconds, forKey: .replaySeconds)
+        try keys.encodeIfPresent(isProgressing, forKey: .isProgressing)
         try keys.encode(version, forKey: .version)
         try keys.encode(agentVersion, forKey: .agentVersion)
         try keys.encode(reachable, forKey: .reachable)
@@ -270,6 +278,11 @@ extension StatusReport {
         let lag = source.lagBytes.map { ", \($0) bytes behind" } ?? ""
         let verb = source.streaming ? "follows" : "does not stream yet from"
         return "\(leader) \(verb) the source \(source.address)\(lag)"
+    }
+
+    /// The leader, a switchover's target or the named member, if slow work goes on there.
+    public func progressing(or name: String? = nil) -> Line? {
+        members.first { $0.isProgressing == true && [leader, switchoverTo, name].contains($0.name) }
     }
 
     public var followsSource: Bool { source.map { $0.streaming && $0.failure == nil } ?? false }

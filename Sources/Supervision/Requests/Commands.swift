@@ -48,12 +48,13 @@ extension Node {
     private mutating func askMember(_ member: MemberID, _ command: Command, _ request: RequestID) {
         guard document?.member(member) != nil else { return refuse(request, "\(member) is not a member") }
         guard isReachable(member) else { return refuse(request, "\(member) is not reachable") }
-        let until = now + settings.stopTimeout + Requests.Restart.forwardTimeout
-        guard let id = requests.forward(request, until: until) else {
+        guard let id = requests.forward(request, until: workDeadline, worker: member) else {
             return answer(request, .tryAgain("too many commands are waiting"))
         }
         send(.command(id: id, command), to: .member(member))
     }
+
+    private var workDeadline: Instant { now + settings.stopTimeout + Requests.Restart.forwardTimeout }
 
     mutating func takeForwarded(_ command: Command, id: UInt64, from sender: Sender, on channel: Channel?) {
         guard let channel else { return }
@@ -70,6 +71,10 @@ extension Node {
     }
 
     mutating func expireCommands() {
+        for worker in requests.workers
+        where isReachable(worker) && report(of: worker)?.report.isProgressing == true {
+            requests.wait(for: worker, until: workDeadline)
+        }
         for request in requests.expire(at: now) {
             answer(
                 request,

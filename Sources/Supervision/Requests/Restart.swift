@@ -1,11 +1,22 @@
 import Consensus
 
 extension Rule {
+    static let restartCheckpoint = Rule(
+        name: "restart-checkpoint", why: "A checkpoint before a restart keeps the shutdown short.",
+        applies: { node in
+            node.requests.restart?.phase == .checkpointing && node.jobs.checkpoint == nil
+                && node.refusalToRestart == nil
+        },
+        action: { _ in .order(.checkpoint()) })
+
     static let restartPostgres = Rule(
         name: "restart-postgres", why: "An operator asked for a restart of Postgres.",
-        applies: { $0.requests.restart?.isStopOrdered == false && $0.refusalToRestart == nil },
+        applies: { $0.requests.restart?.phase == .readyToStop && $0.refusalToRestart == nil },
         action: { node in
-            .order(.stop(bound: node.settings.stopTimeout, leavingBehind: node.standbysLeftBehind))
+            .order(
+                .stop(
+                    bound: node.settings.stopTimeout, leavingBehind: node.standbysLeftBehind,
+                    isPatient: node.writesAsPrimary))
         })
 }
 
@@ -16,7 +27,8 @@ extension Node {
             return reply(
                 .init(verdict: .refused, reason: "\(me)'s Postgres is not restarted: \(why)"), to: asker)
         }
-        requests.restartAsked(by: asker, at: now)
+        requests.restartAsked(
+            by: asker, phase: isOpen || isStreaming ? .checkpointing : .readyToStop, at: now)
         record(.restart, .notice, "Postgres on \(me) is restarted (asked by command)")
     }
 
@@ -34,10 +46,10 @@ extension Node {
         return postgres.state == .standby ? nil : "it is \(postgres.state.rawValue)"
     }
 
-    /// Answers the restart once Postgres is back in its role, or after the timeout.
+    /// Answers the restart once Postgres is back in its role, or after a time without progress.
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
-        if restart.isStopOrdered, jobs.foreground == nil, isAlive,
+        if restart.phase == .stopOrdered, jobs.foreground == nil, isAlive,
             isOpen || (isStreaming || isWorkingOffDelay) && !isLeader || servesStandbyCluster
         {
             requests.restartAnswered()
@@ -45,9 +57,9 @@ extension Node {
             let lines = ["Postgres on \(me) was restarted"]
             return reply(CommandAnswer(verdict: .accepted, lines: lines, target: me), to: restart.asker)
         }
-        guard isStopping || now - restart.since > settings.stopTimeout + Requests.Restart.timeout else {
-            return
-        }
+        if isProgressing, !isStopping { return requests.restartProgressed(at: now) }
+        let timeout = settings.stopTimeout + Requests.Restart.timeout
+        guard isStopping || now - restart.progressedAt > timeout else { return }
         requests.restartAnswered()
         let why = decision.reason ?? decision.rule
         reply(

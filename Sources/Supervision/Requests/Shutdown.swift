@@ -31,7 +31,7 @@ extension Rule {
             node.isStopping && node.isAlive && !node.switchover.isRunning && !node.isSwitchoverPending
                 && !node.takesVoteBackFirst && !node.awaitsStopCandidate
         },
-        action: { .order(.stop(bound: $0.settings.stopTimeout)) })
+        action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: $0.writesAsPrimary)) })
 
     static let stopRelease = Rule(
         name: "stop-release",

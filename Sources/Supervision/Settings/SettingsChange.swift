@@ -16,6 +16,8 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     public var leaseMilliseconds: Int64?
     public var mode: Durability.Mode?
     public var maximumLagOnFailover: UInt64?
+    /// 0 turns it off.
+    public var maximumReplayMilliseconds: Int64?
     public var tls: Bool?
     public var tlsNames: [String]?
     public var tuning: Bool?

@@ -1,3 +1,5 @@
+import Consensus
+
 /// A setting of the agents that the whole cluster shares. Its value is kept in the document.
 ///
 /// Every switch over these cases is exhaustive, so the compiler lists what a new one needs.
@@ -5,6 +7,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case leaseDuration = "lease_duration"
     case synchronousMode = "synchronous_mode"
     case maximumLagOnFailover = "maximum_lag_on_failover"
+    case maximumReplayTime = "maximum_replay_time"
     case tls = "tls"
     case tlsNames = "tls_names"
     case tuning = "tuning"
@@ -19,6 +22,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .leaseDuration: change.leaseMilliseconds != nil
         case .synchronousMode: change.mode != nil
         case .maximumLagOnFailover: change.maximumLagOnFailover != nil
+        case .maximumReplayTime: change.maximumReplayMilliseconds != nil
         case .tls: change.tls != nil
         case .tlsNames: change.tlsNames != nil
         case .tuning: change.tuning != nil
@@ -36,6 +40,9 @@ public enum SharedSetting: String, CaseIterable, Sendable {
             if let mode = change.mode { document = document.changing(mode, by: leader.member.id) }
         case .maximumLagOnFailover:
             if let lag = change.maximumLagOnFailover { document.maximumLagOnFailover = lag }
+        case .maximumReplayTime:
+            guard let time = change.maximumReplayMilliseconds else { return }
+            document.maximumReplayTime = time == 0 ? nil : .milliseconds(time)
         case .tls:
             guard let isOn = change.tls else { return }
             document.secure(freshKey: leader.freshKey) { ($0.wantsTLS, $0.isTLSByDefault) = (isOn, false) }
@@ -54,6 +61,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .leaseDuration: "\(document.wantedLeaseMilliseconds ?? document.leaseMilliseconds) ms"
         case .synchronousMode: document.durability.mode.rawValue
         case .maximumLagOnFailover: "\(document.maximumLagOnFailover) bytes"
+        case .maximumReplayTime: document.maximumReplayTime.map { "\($0.milliseconds) ms" } ?? "off"
         case .tls: document.security?.wantsTLS == true ? "on" : "off"
         case .tlsNames: "'\(document.security?.tlsNames.joined(separator: ", ") ?? "")'"
         case .tuning: document.isTuned ? "auto" : "off"

@@ -62,7 +62,9 @@ extension Node {
     private func reached(by sibling: MemberID) -> LSN? {
         guard let mine = postgres.report?.position,
             let replayed = postgres.report?.replayed ?? postgres.report?.position?.lsn,
-            let theirs = report(of: sibling)?.report.position, theirs.timeline == mine.timeline
+            let heard = report(of: sibling)?.report,
+            let theirs = heard.dataState == .joining ? heard.endInFiles ?? heard.position : heard.position,
+            theirs.timeline == mine.timeline
         else { return nil }
         return min(theirs.lsn, replayed)
     }

@@ -110,7 +110,7 @@ struct Obstacle: Sendable {
         guard let report = node.freshReport(of: member.id), report.dataState == .valid,
             let newest = node.newestKnown, let theirs = report.position
         else { return nil }
-        let lag = theirs.lsn.behind(newest.lsn)
+        let lag = max(theirs.lsn, node.progress(of: member.id)?.flushed ?? .zero).behind(newest.lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
         return "\(member.id) is \(lag) bytes behind, more than maximum_lag_on_failover "
             + "(\(document.maximumLagOnFailover))"

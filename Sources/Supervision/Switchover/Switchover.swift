@@ -21,6 +21,13 @@ struct Switchover: Sendable {
     struct Run: Sendable {
         let target: MemberID
         let startedAt: Instant
+        /// When the checkpoints ended, or the target last came closer than it had been.
+        fileprivate(set) var progressedAt: Instant
+        /// The primary's position when the checkpoints ended.
+        fileprivate(set) var checkpointedAt: LSN?
+        fileprivate var leastLag = UInt64.max
+        /// The checkpoints stayed long, or clients have written much since.
+        fileprivate(set) var expectsSlowShutdown = false
         fileprivate(set) var phase = Phase.checkpointing
         /// Open sessions may go on until then at the latest.
         fileprivate(set) var drainsUntil: Instant?
@@ -36,6 +43,7 @@ struct Switchover: Sendable {
     private(set) var hasTriedIntent = false
     /// When this member last proposed a switchover by itself. It outlives a term.
     private(set) var offeredAt: Instant?
+    private(set) var abandonedAt: Instant?
     /// Where this primary's WAL ends. It is set only while the release is being sent.
     private(set) var finalOnRelease: Position?
     /// On the other members: where the WAL of a cleanly stopped primary ended, and the term that it released.
@@ -50,12 +58,25 @@ struct Switchover: Sendable {
     mutating func offered(at now: Instant) { offeredAt = now }
 
     mutating func begin(to target: MemberID, at now: Instant) {
-        run = Run(target: target, startedAt: now)
+        run = Run(target: target, startedAt: now, progressedAt: now)
         hasTriedIntent = true
     }
 
     /// A checkpoint that failed only makes the stop longer.
-    mutating func checkpointEnded() { advance(to: .preparing) }
+    mutating func checkpointEnded(shortest: Duration?, position: LSN?, at now: Instant) {
+        advance(to: .preparing)
+        run?.progressedAt = now
+        run?.checkpointedAt = position
+        run?.expectsSlowShutdown = shortest ?? .zero > CheckpointRounds.bearable
+    }
+
+    mutating func checkpointBecameStale() { run?.expectsSlowShutdown = true }
+
+    mutating func targetLags(by bytes: UInt64, at now: Instant) {
+        guard let least = run?.leastLag, bytes < least else { return }
+        run?.leastLag = bytes
+        run?.progressedAt = now
+    }
 
     mutating func closeClients(drainingUntil end: Instant?, at now: Instant) {
         advance(to: .closed)
@@ -65,7 +86,7 @@ struct Switchover: Sendable {
 
     mutating func drained(in time: Duration) { run?.drainMilliseconds += time.milliseconds }
     mutating func postgresStopped() { advance(to: .stopped) }
-    mutating func abandon() { run = nil }
+    mutating func abandon(at now: Instant) { (run, abandonedAt) = (nil, now) }
 
     /// - Parameter end: where the stopped Postgres says that its WAL ends.
     mutating func releasing(_ term: Term, walEnd end: Position?, at now: Instant) {

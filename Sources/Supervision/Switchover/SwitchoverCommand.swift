@@ -51,7 +51,11 @@ extension Node {
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
         if let refusal = readinessRefusal(of: target) { return refusal }
-        if dryRun { return CommandAnswer(verdict: .accepted, content: steps, target: target) }
+        if dryRun {
+            var plan = CommandAnswer(verdict: .accepted, content: steps, target: target)
+            plan.downtimeSeconds = downtime(switchingTo: target) / .seconds(1)
+            return plan
+        }
         var next = document
         next.switchover = SwitchoverIntent(target: target, from: me, term: raft.term, reason: reason)
         record(.switchover, .notice, "switching over from \(me) to \(target) (asked by \(reason))")
@@ -72,7 +76,12 @@ extension Node {
                 + " on timeline \(document.maximumTimeline + 1)",
             "the others follow \(target); \(me) comes back as a standby",
         ]
+        let copies = document.members.filter { member in
+            isReachable(member.id)
+                && [.cloning, .rewinding].contains(report(of: member.id)?.report.dataState)
+        }
         return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
+            + copies.map { .warning("\($0.id) must begin its copy anew if it reads from \(me) or \(target)") }
     }
 
     /// Calls a switchover off. The rules then return a lent vote and restore the synchronous set.
@@ -95,14 +104,20 @@ extension Node {
 
     /// Why a switchover to this member should wait: the member must replay its WAL before clients write
     /// again.
-    private func backlog(of target: MemberID) -> String? {
-        guard let document, let mine = postgres.report?.position,
-            let theirs = report(of: target)?.report.replayed
-        else { return nil }
-        let left = theirs.behind(mine.lsn)
-        guard left > document.maximumLagOnFailover else { return nil }
+    func backlog(of target: MemberID) -> String? {
+        guard let document, let left = replayLag(of: target), left > document.maximumLagOnFailover else {
+            return nil
+        }
         return "\(target) has \(left) bytes left to replay, more than maximum_lag_on_failover "
             + "(\(document.maximumLagOnFailover)): clients could not write meanwhile"
+    }
+
+    /// The primary's own view counts too: under load, a report that is a second old is far behind.
+    func replayLag(of member: MemberID) -> UInt64? {
+        guard let mine = postgres.report?.position, let told = report(of: member)?.report.replayed else {
+            return nil
+        }
+        return max(told, progress(of: member)?.replayed ?? told).behind(mine.lsn)
     }
 
     private func switchoverBlocked(_ document: ClusterDocument) -> String? {

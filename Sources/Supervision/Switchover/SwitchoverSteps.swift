@@ -24,12 +24,8 @@ extension Rule {
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             return node.refusalToGoOn(with: run) != nil
-                || node.now - run.startedAt > Timings.switchoverTimeout
         },
-        action: { node in
-            .abandonSwitchover(
-                node.switchover.run.flatMap(node.refusalToGoOn) ?? "the switchover took too long to begin")
-        })
+        action: { node in .abandonSwitchover(node.switchover.run.flatMap(node.refusalToGoOn) ?? "") })
 
     static let switchoverCheckpoint = Rule(
         name: "switchover-checkpoint", why: "A checkpoint before the switchover keeps the shutdown short.",
@@ -45,7 +41,12 @@ extension Rule {
     static let switchoverAwaitCheckpoint = Rule(
         name: "switchover-await-checkpoint", why: "Clients go on writing until the checkpoint is done.",
         applies: { $0.switchover.run?.phase == .checkpointing },
-        action: { _ in .wait("checkpoint before the switchover") })
+        action: { node in
+            // The disk may fill during those minutes.
+            if Rule.limitWrites.applies(node) { return Rule.limitWrites.action(node) }
+            let progress = node.jobs.checkpoint?.progress.map { ": \($0)" } ?? ""
+            return .wait("checkpoint before the switchover" + progress)
+        })
 
     static let switchoverAwaitTarget = Rule(
         name: "switchover-await-target",
@@ -53,7 +54,7 @@ extension Rule {
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             if node.report(of: run.target)?.report.streaming != true { return true }
-            if node.awaitsCatchUp(run) { return true }
+            if node.awaitsTarget(of: run) || node.awaitsReplay(in: run) { return true }
             if node.document?.durability.isQuorum == true, node.document?.canCount(run.target) != true {
                 return true
             }
@@ -80,6 +81,15 @@ extension Rule {
             let (drain, left) = (node.settings.drainTimeout, node.standbysLeftBehind)
             return .order(.stop(bound: node.switchoverStopTimeout, draining: drain, leavingBehind: left))
         })
+
+    static let switchoverKill = Rule(
+        name: "switchover-kill",
+        why: "The guard has ended a slow shutdown, and is asked whether any process can still run.",
+        applies: { node in
+            node.switchover.run?.phase == .closed && node.isAlive && node.armedEpoch == nil && !node.isDoomed
+                && !node.isUnkillable
+        },
+        action: { _ in .kill("the switchover does not wait for the end of its shutdown") })
 
     static let switchoverStopped = Rule(
         name: "switchover-stopped",
@@ -130,7 +140,12 @@ extension Node {
     /// How long a switchover waits for Postgres to stop before the guard kills it. Outside the quorum modes
     /// the wait is the full stop timeout, because unsent WAL may exist nowhere else.
     var switchoverStopTimeout: Duration {
-        document?.durability.isQuorum == true ? .seconds(5) : settings.stopTimeout
+        guard let document, document.durability.isQuorum else { return settings.stopTimeout }
+        guard let run = switchover.run, run.expectsSlowShutdown else { return .seconds(5) }
+        // That is enough to end the sessions and to send the last WAL.
+        if isDispensable(for: run.target) { return .milliseconds(500) }
+        // The successor would wait for this member's crash recovery, which takes longer than its shutdown.
+        return document.leastAcknowledgements > 0 ? settings.stopTimeout : .seconds(5)
     }
 
     /// The standbys that a stop does not wait for when clients are to write again after it.
@@ -139,19 +154,42 @@ extension Node {
     }
 
     private static let reconnectTime = Duration.seconds(5)
+    /// So much WAL after the last checkpoint stands for more changed pages than a disk writes in a moment.
+    private static let staleBytes: UInt64 = 128 << 20
 
-    /// A target that falls behind during a long checkpoint, as it does at each WAL switch, is waited for.
-    fileprivate func awaitsCatchUp(_ run: Switchover.Run) -> Bool {
-        guard now - run.startedAt > Node.reconnectTime, let region = document?.wantedRegion else {
-            return false
+    mutating func watchSwitchover() {
+        guard let run = switchover.run, run.phase == .preparing, let lag = replayLag(of: run.target) else {
+            return
         }
-        return isCatchingUp(run.target, in: region)
+        switchover.targetLags(by: lag, at: now)
+        let written = postgres.report?.position.flatMap { run.checkpointedAt?.behind($0.lsn) }
+        if written ?? 0 > Node.staleBytes { switchover.checkpointBecameStale() }
+    }
+
+    /// A target that has fallen behind or has started again since its last report is waited for. A node that
+    /// is being stopped rather turns to another member, unless the target only lags.
+    fileprivate func awaitsTarget(of run: Switchover.Run) -> Bool {
+        guard let region = document?.wantedRegion else { return false }
+        // Each standby seems to lag after the WAL switch that ends a quick checkpoint.
+        if isCatchingUp(run.target, in: region) { return now - run.startedAt > Node.reconnectTime }
+        return !isStopping && isAboutToBeAble(run.target, in: region)
+    }
+
+    /// The target replays while clients still write, for as long as it gains on them.
+    fileprivate func awaitsReplay(in run: Switchover.Run) -> Bool {
+        guard hasMuchToReplay(run.target) else { return false }
+        return backlog(of: run.target) != nil || now - run.progressedAt < Node.reconnectTime
     }
 
     /// A reconnecting target, as each standby is once after its clone, is waited for while clients keep
-    /// writing.
+    /// writing. A checkpoint that stands still ends by itself.
     fileprivate func refusalToGoOn(with run: Switchover.Run) -> String? {
-        if awaitsCatchUp(run) { return nil }
+        let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
+        if run.phase == .preparing, now - run.progressedAt > timeout {
+            return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
+                ?? backlog(of: run.target) ?? "the switchover took too long to begin"
+        }
+        if awaitsTarget(of: run) { return nil }
         let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
         if isReconnecting, isReachable(run.target), report(of: run.target)?.report.unfit == nil { return nil }
         return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
@@ -168,6 +206,7 @@ extension Node {
 
     mutating func abandonSwitchover(because reason: String) {
         record(.switchoverAbandoned, .warning, reason)
-        switchover.abandon()
+        switchover.abandon(at: now)
+        if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
     }
 }

@@ -110,12 +110,13 @@ extension Node {
     }
 
     /// The switchover of a shutdown failed after a vote was lent. If this member stopped now, it could not
-    /// lead when it comes back alone. The limit is two timeouts, since the switchover may have used up one.
+    /// lead when it comes back alone.
     var takesVoteBackFirst: Bool {
         guard let stoppingSince = requests.stoppingSince, writesAsPrimary, document?.loan != nil else {
             return false
         }
-        return now - stoppingSince < Timings.switchoverTimeout * 2
+        return now - max(stoppingSince, switchover.abandonedAt ?? stoppingSince) < Timings.switchoverTimeout
+            * 2
     }
 
     /// Advice for the operator when there is no leader, and none can be elected because of a lent vote.

@@ -38,6 +38,7 @@ extension Node {
             return .refused("the cluster is on PostgreSQL \(present): --to must name a later version")
         }
         let awaited = document.members.filter { isAwaitedInUpgrade($0, document) }
+        if let backlog = backlog(among: awaited.map(\.id)) { return .tryAgain(backlog) }
         let (version, known) = (raft.hard.acceptedVersion, document.upgrade?.systems ?? [])
         let upgrade = MajorUpgrade(
             id: MajorUpgrade.id(after: Version(term: raft.term, index: version.index)), from: present,

@@ -21,7 +21,8 @@ extension Rule {
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
             if node.isAlive {
                 return node.hasReplayedOldWAL
-                    ? .order(.stop(bound: node.settings.stopTimeout)) : .wait("local WAL is being replayed")
+                    ? .order(.stop(bound: node.settings.stopTimeout, isPatient: true))
+                    : .wait("local WAL is being replayed")
             }
             if upgrade.phase == .converting { return .wait(upgrade.summary) }
             return node.upgradeOrder(.relink(from: upgrade.member))

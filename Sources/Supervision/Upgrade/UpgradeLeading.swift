@@ -38,6 +38,7 @@ extension Rule {
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
                 && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
+                && node.backlog(among: node.view.upgrade?.awaited ?? []) == nil
                 // With a state file from before the upgrade, a restarted agent would undo a committed switch.
                 && node.store.ledger.isClean
         },
@@ -50,7 +51,9 @@ extension Rule {
             return node.ledUpgrade?.phase == .stopping
                 || node.view.upgrade?.phase == .rollingBack && node.armedEpoch != nil
         },
-        action: { .order(.stop(bound: $0.settings.stopTimeout, draining: $0.settings.drainTimeout)) })
+        action: {
+            .order(.stop(bound: $0.settings.stopTimeout, draining: $0.settings.drainTimeout, isPatient: true))
+        })
 
     static let beginConversion = Rule(
         name: "begin-conversion", why: "pg_upgrade begins when the standbys have all of the old WAL.",
@@ -108,7 +111,7 @@ extension Rule {
 }
 
 extension Node {
-    /// The time that the standbys have to replay the rest of the WAL and to relink.
+    /// The time that the standbys have to replay the rest of the WAL and to relink, without progress.
     static let relinkTimeout = Duration.seconds(300)
 
     /// How long an upgrade waits for a member that does not answer.
@@ -137,6 +140,11 @@ extension Node {
         switch upgrade.phase {
         case .preparing:
             if document?.switchover != nil { return "a switchover came first" }
+            if jobs.upgrade == nil, now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
+                let backlog = backlog(among: upgrade.awaited)
+            {
+                return backlog
+            }
             return isOpen ? nil : "\(me) is no longer open as primary"
         case .stopping:
             if isAlive { return nil }
@@ -144,7 +152,7 @@ extension Node {
             let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
             return waited < upgradeTimeout
                 ? nil : standbysBehindStop.first.map { "\($0) lacks the last WAL" }
-        case .relinking where now - upgrading.since >= Node.relinkTimeout:
+        case .relinking where now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout:
             return standbysToRelink.first.map { "\($0) has not relinked in time" }
         case .relinking where now - upgrading.since >= upgradeTimeout && raft.canPropose:
             // A standby may be heard and yet hear nothing, as after a change of its address.
@@ -161,6 +169,22 @@ extension Node {
         if heard.report.dataState != .valid { return "\(member) \(heard.report.dataState.condition)" }
         guard let progress = heard.report.upgrade, progress.id == upgrade.id else { return nil }
         return progress.failure.map { "on \(member): \($0)" }
+    }
+
+    mutating func watchUpgrade() {
+        guard ledUpgrade != nil,
+            jobs.upgrade != nil
+                || standbysToRelink.contains(where: { report(of: $0)?.report.isProgressing == true })
+        else { return }
+        upgrading.progressed(at: now)
+    }
+
+    /// Clients would be held while these standbys replay.
+    func backlog(among awaited: [MemberID]) -> String? {
+        awaited.first(where: hasMuchToReplay).map {
+            "\($0) needs about \(replayTime(of: $0).roughly) to replay its WAL, "
+                + "and clients could not write meanwhile"
+        }
     }
 
     /// A standby that does not stream at the stop would miss the last WAL.

@@ -5,6 +5,8 @@ struct Upgrading: Sendable {
     private var known: (id: String, phase: MajorUpgrade.Phase)?
     /// When this agent learned of the phase.
     private(set) var since: Instant
+    /// When the leader last saw the work progress that it waits for.
+    private(set) var progressedAt = Instant.zero
     /// When the last phase that held clients ended; nil during such a phase.
     private(set) var holdEndedAt: Instant?
     /// Why a step towards the new data failed here. It is not tried again in this upgrade.
@@ -38,6 +40,8 @@ struct Upgrading: Sendable {
         case .install, .undo, .tidy: break
         }
     }
+
+    mutating func progressed(at now: Instant) { progressedAt = now }
 
     mutating func systemChanged() { (hasMaintained, tendingFailure) = (false, nil) }
 }

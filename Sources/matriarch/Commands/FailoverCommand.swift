@@ -6,7 +6,7 @@ import Supervision
 /// `matriarch failover`, and `matriarch region move`, which also moves the synchronous standbys and the
 /// votes.
 struct FailoverCommand: Subcommand {
-    /// How long the command watches a switchover.
+    /// How long the command watches a switchover that makes no progress.
     private static let timeout = Timings.switchoverTimeout * 2
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
     private static let regionMoveTimeout = timeout * 2
@@ -89,6 +89,9 @@ struct FailoverCommand: Subcommand {
         if invocation.wantsJSON { StandardOutput.write(json: plan.json) }
         conversation.tell(plan.answer.target.map { "Would switch over to \($0):" } ?? "Would do nothing:")
         for line in plan.answer.lines { conversation.tell("  \(line)") }
+        if let seconds = plan.answer.downtimeSeconds {
+            conversation.tell("Writes would stop for about \(Duration.seconds(seconds).roughly)")
+        }
         conversation.tell("Nothing was changed")
         return .done
     }
@@ -128,10 +131,15 @@ struct FailoverCommand: Subcommand {
         let began = BootClock.now()
         var reminder = WaitReminder(timeout: timeout.wholeSeconds)
         var (poller, lastReason) = (StatusPoller(conversation), String?.none)
-        let outcome = poller.wait(timeout, every: Self.pollInterval) { report -> (ExitCode, StatusReport?)? in
+        func progresses(_ report: StatusReport) -> Bool { report.progressing() != nil }
+        let outcome = poller.wait(timeout, every: Self.pollInterval, progresses: progresses) {
+            report -> (ExitCode, StatusReport?)? in
             if let report {
                 story.see(report).forEach(conversation.tell)
-                lastReason = report.blockage?.reason ?? report.reason
+                let work = report.progressing().flatMap { member in
+                    member.reason.map { "\(member.name): \($0)" }
+                }
+                lastReason = report.blockage?.reason ?? work ?? report.reason
                 if story.isComplete { return (.done, report) }
                 if story.wasAbandoned(report) {
                     let reason = "the switchover was aborted, \(report.primary ?? "no member") is primary; "

@@ -4,7 +4,7 @@ import Supervision
 
 /// `matriarch restart [NODE|--rolling]`.
 struct RestartCommand: Subcommand {
-    /// How long the agent may be silent: the longest stop of Postgres plus a start.
+    /// How long the agent may be silent. One of release 0.4 says nothing until Postgres is back.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
     let conversation: Conversation
@@ -78,7 +78,7 @@ struct RestartCommand: Subcommand {
             guard code == .done else {
                 return fail(code, "the rolling restart stops at \(name): no other member is restarted")
             }
-            let waited = wait { isHealthy(name, $0) }
+            let waited = wait(for: name) { isHealthy(name, $0) }
             guard waited == .done else { return stopped(at: name, waited) }
         }
         guard let primary = before.primary else { return .done }
@@ -92,12 +92,12 @@ struct RestartCommand: Subcommand {
             guard let accepted else { return code }
             accepted.answer.content.filter(\.isWarning).forEach(tell)
             tell(.plain("Switching over from \(primary)"))
-            let waited = wait { $0.writable && $0.primary != primary && streams(primary, $0) }
+            let waited = wait(for: primary) { $0.writable && $0.primary != primary && streams(primary, $0) }
             guard waited == .done else { return stopped(at: primary, waited) }
         }
         let code = restart(primary, tell)
         guard code == .done else { return code }
-        let waited = wait { isHealthy(primary, $0) && $0.writable }
+        let waited = wait(for: primary) { isHealthy(primary, $0) && $0.writable }
         return waited == .done ? .done : stopped(at: primary, waited)
     }
 
@@ -128,9 +128,10 @@ struct RestartCommand: Subcommand {
     }
 
     /// - Returns: `done`, or what to exit with.
-    private func wait(until isDone: (StatusReport) -> Bool) -> ExitCode {
+    private func wait(for name: String? = nil, until isDone: (StatusReport) -> Bool) -> ExitCode {
+        func progresses(_ report: StatusReport) -> Bool { report.progressing(or: name) != nil }
         var poller = StatusPoller(conversation)
-        let code = poller.wait(Self.timeout, every: .milliseconds(200)) {
+        let code = poller.wait(Self.timeout, every: .milliseconds(200), progresses: progresses) {
             $0.map(isDone) == true ? ExitCode.done : nil
         }
         return code ?? poller.codeWhenLate

@@ -199,6 +199,7 @@ struct WaitReminder {
     mutating func line(after seconds: Int64, reason: String?) -> String? {
         guard seconds >= due else { return nil }
         due = seconds + WaitReminder.interval
-        return "INFO: still waiting after \(seconds) of \(timeout) s" + (reason.map { ": \($0)" } ?? "")
+        let limit = seconds <= timeout ? " of \(timeout)" : ""
+        return "INFO: still waiting after \(seconds)\(limit) s" + (reason.map { ": \($0)" } ?? "")
     }
 }

@@ -74,7 +74,7 @@ final class ControlHandler: ControlServerDelegate {
         case .reinit: call.submit(.reinitialize(member(in: arguments)))
         case .restart where arguments[.abort] != nil: schedule.abortRestart()
         case .restart where arguments[.at] != nil: schedule.addRestart()
-        case .restart: call.submit(.restartPostgres(member(in: arguments)))
+        case .restart: restart(call, member(in: arguments))
         case .pause: pause(call)
         case .resume: call.submit(.resume)
         case .configShow: helpers.settings.lines(for: by) { call.reply($0) }
@@ -255,6 +255,24 @@ final class ControlHandler: ControlServerDelegate {
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
         do { try server?.send(id, data: JSON.bytes(of: event)) } catch {
             Log.warning("an event can't be sent to a command", [("error", "\(error)")])
+        }
+    }
+
+    /// Says at intervals what the member does, which may take hours.
+    private func restart(_ call: ControlCall, _ member: MemberID) {
+        var isAnswered = false
+        func remind() {
+            loop.after(.seconds(10)) { [node] in
+                if isAnswered { return }
+                let reason = node.status().members.first { $0.name == member.name }?.reason
+                call.tell("INFO: still waiting for \(member)" + (reason.map { ": \($0)" } ?? ""))
+                remind()
+            }
+        }
+        remind()
+        call.request(.restartPostgres(member)) { answer in
+            isAnswered = true
+            call.conclude(answer)
         }
     }
 

@@ -17,6 +17,9 @@ final class SwitchoverWaits {
 
         fileprivate let done: (CommandAnswer) -> Void
         fileprivate let began = BootClock.now()
+        /// When a member that could be the target last came closer than it had been.
+        fileprivate var progressedAt = BootClock.now()
+        fileprivate var leastLag = UInt64.max
         /// The primary that the request is about.
         fileprivate var primary: MemberID?
         fileprivate var wasPrimaryOnRecord = false
@@ -60,7 +63,8 @@ final class SwitchoverWaits {
             guard answer.verdict == .tryAgain else { return wish.done(answer) }
             let reason = answer.reason ?? "no reason given"
             guard wish.mayWait, !isOvertaken(wish) else { return giveUp(wish, reason) }
-            guard wish.began.elapsed < timeout else {
+            noteProgress(of: wish)
+            guard wish.progressedAt.elapsed < timeout else {
                 return giveUp(wish, "no switchover within \(timeout.milliseconds / 1000) s: \(reason)")
             }
             wait(wish, for: reason, atMost: timeout)
@@ -75,7 +79,8 @@ final class SwitchoverWaits {
             wish.told = (words, now)
         } else if let last = wish.told?.at, now - last >= Self.reminderInterval {
             let waited = (now - wish.began).milliseconds / 1000
-            wish.progress("still waiting after \(waited) of \(seconds) s: \(reason)")
+            let end = (wish.progressedAt + limit - wish.began).wholeSeconds
+            wish.progress("still waiting after \(waited) of \(end) s: \(reason)")
             wish.told = (words, now)
         }
         loop.at(now + Self.interval) { [self] in
@@ -85,6 +90,16 @@ final class SwitchoverWaits {
             guard !isOvertaken(wish) else { return giveUp(wish, reason) }
             attempt(wish)
         }
+    }
+
+    private func noteProgress(of wish: Wish) {
+        let status = node.status()
+        var wanted = status.members.filter { $0.name != status.primary && $0.reachable }
+        if case .switchover(let named?, _, _, _) = wish.command { wanted.removeAll { $0.name != named.name } }
+        // A member within the limit is not waited for because of its lag.
+        let lag = max(wanted.compactMap(\.lagBytes).min() ?? .max, node.document?.maximumLagOnFailover ?? 0)
+        guard lag < wish.leastLag || wanted.contains(where: { $0.isProgressing == true }) else { return }
+        (wish.leastLag, wish.progressedAt) = (min(lag, wish.leastLag), BootClock.now())
     }
 
     private func giveUp(_ wish: Wish, _ reason: String) {

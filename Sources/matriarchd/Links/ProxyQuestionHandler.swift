@@ -14,7 +14,9 @@ final class ProxyQuestionHandler: PeerService {
     private var waiting: [(since: Instant, answer: (ProxyAnswer) -> Void)] = []
     private static let waitingLimit = 1000
     /// Commits count as stalled when the write probe takes longer.
-    private static let stall = Duration.milliseconds(100)
+    private var stall: Duration { (usualCommit * 4).clamped(to: .milliseconds(100)...(.seconds(1))) }
+    /// A running mean of the write probe's times.
+    private var usualCommit = Duration.zero
 
     init(
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder,
@@ -92,14 +94,16 @@ final class ProxyQuestionHandler: PeerService {
     /// Tells within `stall` whether all that is committed by now is replicated.
     private func checkReplication(_ done: @escaping (Bool) -> Void) {
         let now = BootClock.now()
-        if let oldest = waiting.first, now - oldest.since > Self.stall { return done(false) }
+        if let oldest = waiting.first, now - oldest.since > stall { return done(false) }
         var untold: ((Bool) -> Void)? = done
         awaitReplication { _ in untold.take()?(true) }
-        loop.at(now + Self.stall) { untold.take()?(false) }
+        loop.at(now + stall) { untold.take()?(false) }
     }
 
     /// Notes that a commit that began at `began` is done, and so has reached the synchronous standbys.
     func committed(began: Instant) {
+        // One long stall says little of the next commit.
+        usualCommit += (min(began.elapsed, stall) - usualCommit) / 4
         let copied = waiting.filter { $0.since <= began }
         waiting.removeAll { $0.since <= began }
         for line in copied { line.answer(.copied) }

@@ -74,7 +74,7 @@ final class HealthWatch {
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice,
             walFreeBytes: space.walFreeBytes ?? disk.freeBytes)
-        (report.damage, report.disk) = (session.damage, space.fullest)
+        (report.damage, report.sessions, report.disk) = (session.damage, session.sessions, space.fullest)
         if let bytes = disk.segmentBytes { report.walSegmentBytes = bytes }
         return report
     }

@@ -51,6 +51,28 @@ extension RealPostgres {
             try cluster.destroy()
         }
 
+        @Test("Much WAL is fetched ahead of its replay, and no process is left")
+        func muchWAL() throws {
+            let stage = try RestoreStage(nodes: 1)
+            defer { _ = try? stage.cluster.destroy() }
+            try stage.cluster.configureBackups(Cluster.noSchedule)
+            let primary = try stage.cluster.primary()
+            try stage.sql("create table orders (id int)")
+            try primary.order("backup", "create")
+            for _ in 1...20 { try stage.sql("insert into orders values (1)", "select pg_switch_wal()") }
+            let time = try stage.sql("select clock_timestamp()")
+            for _ in 1...5 { try stage.sql("insert into orders values (2)", "select pg_switch_wal()") }
+            for (goal, count) in [(["--to-time", time], "20"), (["--latest"], "25")] {
+                try stage.withCopy(on: primary, goal) { copy, _ in
+
+                    let found = try copy.value(Self.count)
+                    #expect(found == count)
+                }
+                #expect(
+                    !primary.processes.contains { ProcessTable.title(of: $0.pid).contains("archive-get") })
+            }
+        }
+
         private func beginCluster(_ flags: [String], apartFrom old: RestoreStage) throws {
             let new = try RestoreStage(nodes: 2) { cluster in
                 try cluster.nodes[0].configure(["bootstrap_expect": "1"])

@@ -59,6 +59,39 @@ extension RealPostgres {
             }
         }
 
+        @Test("A clone keeps what it has restored when the primary is lost")
+        func primaryIsLost() throws {
+            let cluster = try Arena.makeCluster(spares: 1, lease: .seconds(4))
+            let (member, hold) = (cluster.spares[0], cluster.directory + "/hold")
+            try cluster.wrapPgBackRest(
+                cluster.machine.pgBackRest,
+                in: "case \"$*\" in *archive-get*) while test -e \(hold); do sleep 0.1; done ;; esac")
+            try member.configure([
+                "clone_from": "repository", "pgbackrest_program": cluster.directory + "/pgbackrest",
+            ])
+            try Arena.trial(on: cluster, once: .counted(2)) { cluster, _ in
+                let old = try cluster.primary()
+                try makeTablespace("fast", cluster)
+                try old.value(
+                    "create table big as select generate_series(1, 60000) n",
+                    "create table spaced tablespace fast as select generate_series(1, 1000)")
+                try cluster.configureBackups(Cluster.noSchedule)
+                try old.order("backup", "create", within: .seconds(240))
+                try Files.replace(hold, "")
+                try member.start()
+                try cluster.until("the files are restored", within: Arena.timeout) {
+                    Files.exists(member.dataDirectory + ".unfinished/matriarch.restored")
+                }
+                try expect(member, in: cluster, logs: "only the files that differ") {
+                    try old.losePower()
+                    try cluster.until("the clone is cancelled") { member.log().contains("event=cancelled") }
+                    try Files.removeDurably(hold)
+                }
+                #expect(!member.log().contains("not from the backup repository"), "\(member.logTail(30))")
+                #expect(!Files.exists(member.dataDirectory + "/matriarch.restored"))
+            }
+        }
+
         private func makeTablespace(_ name: String, _ cluster: Cluster) throws {
             for node in cluster.nodes + cluster.spares { try node.makeDirectory(onVolume: name) }
             let primary = try cluster.primary()

@@ -15,7 +15,8 @@ import Testing
                 let a = try Instance("a")
                 try a.perform(.initialize(attempt: 1, Instance.credentials))
                 let own = try Files.readText(a.postgres.data("postgresql.conf"))
-                let mine = own + "work_mem = '7MB'\nwal_sender_timeout = '77s'\nwal_level = 'minimal'\n"
+                let mine =
+                    own + "work_mem = '7MB'\nwal_receiver_status_interval = 77\nwal_level = 'minimal'\n"
                 // Somebody wrote a comment in Latin-1.
                 let latin = Array("# caf".utf8) + [0xE9, 0x0A]
                 try Files.replaceDurably(a.postgres.data("postgresql.conf"), latin + mine.utf8)
@@ -25,7 +26,7 @@ import Testing
                 try a.arm()
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
                 #expect(try a.sql("show wal_level") == "replica")
-                #expect(try a.sql("show wal_sender_timeout") == "5s")
+                #expect(try a.sql("show wal_receiver_status_interval") == "1s")
                 #expect(try a.sql("show work_mem") == "7MB")
                 #expect(try a.sql("show maintenance_work_mem") == "17MB")
                 #expect(try a.sql("show data_checksums") == "on")

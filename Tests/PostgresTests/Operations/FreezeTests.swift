@@ -139,7 +139,7 @@ import Testing
                 try b.sql("select pg_wal_replay_pause()")
                 let rows = "select repeat('x', 200) from generate_series(1, 300000)"
                 try a.sql("create table backlog as \(rows)")
-                try a.write(1)
+                let lastRecordEnd = LSN(try a.sql("select pg_switch_wal()") ?? "")
                 try b.catchUp(with: a)
                 let end = try a.position
                 try b.kill()
@@ -151,7 +151,10 @@ import Testing
                 var pendingAnswers = 0
                 let settled = try waitFor("the backlog is replayed") { () -> Position? in
                     guard let report = statusQuery.look() else { return nil }
-                    if report.settled == nil, report.replayed != nil { pendingAnswers += 1 }
+                    if report.settled == nil, report.replayed != nil {
+                        pendingAnswers += 1
+                        #expect([lastRecordEnd, end].contains(report.endInFiles?.lsn))
+                    }
                     return report.settled
                 }
                 #expect(settled == Position(timeline: 1, lsn: end))

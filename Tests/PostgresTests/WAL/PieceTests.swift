@@ -1,10 +1,10 @@
 import Consensus
 import Platform
-import Supervision
 import TestSupport
 import Testing
 
 @testable import Postgres
+@testable import Supervision
 
 extension Instance {
     /// The primary writes a record of three segments. This standby, which is stopped, gets it up to the
@@ -29,6 +29,35 @@ extension Instance {
         let asleep = "select count(*) from pg_stat_activity where wait_event like 'RecoveryRetrieve%'"
         _ = try waitFor("replay rests no more") {
             (0..<20).allSatisfy { _ in (try? standby.sql(asleep)) == "0" } ? true : nil
+        }
+    }
+
+    @Test(.requiresPostgres, .tags(.slowOnPostgres)) func aPieceWhoseRestTheNewPrimaryHasCostsNoRestart()
+        async
+    {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b, c) = try Instance.withTwoStandbys()
+                try b.catchUp(with: a)
+                let end = try a.position
+                try b.perform(.stop(bound: .seconds(20)))
+                try b.takePiece(after: end, from: a)
+                try c.catchUp(with: a)
+                try a.kill()
+                try c.perform(.freeze)
+                try c.arm()
+                _ = try c.promote(PromotionPlan(timeline: 2, skip: []))
+                c.slots = [b.member.slotName]
+                try c.perform(.configure(c.configuration(asPrimary: true)))
+                try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 2)))
+                let (statusQuery, postmaster) = (StatusQuery(b.postgres), Postmaster.find(b.postgres))
+                _ = try waitFor("it ends amid the record") { statusQuery.look()?.begunRecordEnd }
+
+                try b.perform(.follow(b.upstream(c, timeline: 2)))
+                try c.write(1)
+                _ = try waitFor("it follows") { try? b.sql("select max(value) from mark") }
+                #expect(postmaster?.isRunning == true)
+            }
         }
     }
 

@@ -15,9 +15,7 @@ struct FreezeChecker: Checker {
             armed[machine.id] = epoch
             return nil
         case .sent(let machine, let envelope, _):
-            guard case .frozen(let answer) = envelope.body, case .frozen(let position) = answer.verdict else {
-                return nil
-            }
+            guard case .frozen(let answer) = envelope.body, let position = answer.end else { return nil }
             answered[machine.id] = max(answered[machine.id] ?? 0, answer.term)
             return judge(position, answer, machine, world)
         case .flushed(let machine, let source):
@@ -38,7 +36,10 @@ struct FreezeChecker: Checker {
         let truth = machine.postgres.position
         // A piece of a record counts for nothing, and may be left out.
         let whole = machine.postgres.directory.map { world.wal.position(of: world.wal.whole($0.log)) }
-        guard position == truth || position == whole else {
+        let isBound =
+            position == answer.endInFiles && position.timeline == whole?.timeline
+            && position.lsn >= whole?.lsn ?? .zero
+        guard position == truth || position == whole || isBound else {
             return "\(machine.id) says that it is frozen at \(position), and its log ends at \(truth)"
         }
         if answer.dataState == .valid, machine.postgres.directory == nil {

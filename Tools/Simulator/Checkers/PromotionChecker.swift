@@ -14,6 +14,8 @@ struct PromotionChecker: Checker {
         let answer: FreezeAnswer
         /// A member names the system only once it has heard of an upgrade. Until then its data tells.
         let system: UInt64?
+        /// Where its last complete record truly ended.
+        let held: LSN
     }
 
     private var heard: [MemberID: [Term: [Answer]]] = [:]
@@ -24,8 +26,9 @@ struct PromotionChecker: Checker {
         case .delivered(let machine, let envelope, let from):
             guard case .frozen(let answer) = envelope.body else { return nil }
             let system = answer.system ?? from.postgres.directory?.systemIdentifier
+            let held = from.postgres.directory.map { world.wal.whole($0.log).end }
             heard[machine.id, default: [:]][answer.term, default: []].append(
-                Answer(from: from.id, answer: answer, system: system))
+                Answer(from: from.id, answer: answer, system: system, held: held ?? .zero))
             return nil
         case .persisting(let machine, let state):
             guard let document = state.hard.accepted?.document, let lineage = document.currentLineage,
@@ -68,12 +71,14 @@ struct PromotionChecker: Checker {
             if answer.answer.unpromotable != nil, isWithinLag { continue }
             return "\(machine.id) is promoted at \(mine), and \(answer.from) was frozen at \(theirs)"
         }
+        // Files that hold more than the promoted member are no answer.
+        let counted = answers.filter { $0.answer.endInFiles == nil || $0.held <= mine.lsn }
         // A standby cluster has acknowledged nothing itself, and owes all that it had of its source.
         if let end = before.source?.end {
             return mine.lsn < end.lsn
                 ? "\(machine.id) is promoted at \(mine), before the source's \(end)" : nil
         }
-        if before.durability.isQuorum { return countCopies(machine, answers, before, world) }
+        if before.durability.isQuorum { return countCopies(machine, counted, before, world) }
         let known =
             answers.compactMap(\.answer.lastPrimary).filter { isInHistory($0, of: nil, before) }.map(\.lsn)
             .max()
@@ -91,7 +96,7 @@ struct PromotionChecker: Checker {
     ) -> String? {
         var copies: [MemberID] = machine.postgres.directory == nil ? [] : [machine.id]
         for answer in answers where answer.answer.dataState == .valid {
-            guard case .frozen(let position) = answer.answer.verdict else { continue }
+            guard let position = answer.answer.end else { continue }
             // Diverged WAL counts up to its fork, if the promoted member's WAL goes that far.
             let fork = before.divergence(of: position)?.fork.lsn
             let isWithin = fork.map { $0 <= machine.postgres.position.lsn } ?? false
@@ -137,7 +142,12 @@ extension FreezeAnswer {
     var isFinal: Bool {
         switch verdict {
         case .frozen, .noData, .refused: true
-        case .pending: false
+        case .pending: endInFiles != nil
         }
+    }
+
+    /// Where a frozen member says that its WAL ends, by replay or by its files.
+    var end: Position? {
+        if case .frozen(let position) = verdict { position } else { endInFiles }
     }
 }

@@ -15,7 +15,7 @@ struct BaseBackup {
     let doing: String
 
     func take(_ spaces: [Tablespace], walStaging: String?) throws {
-        var arguments = ["-D", context.instance.unfinishedDirectory, "-X", "stream"]
+        var arguments = ["-D", context.instance.unfinishedDirectory, "-X", "stream", "--no-clean"]
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
         if plan.isSourceDamaged {
             context.note(
@@ -23,7 +23,15 @@ struct BaseBackup {
                     + "the clone copies them, and any old data is kept")
             arguments.append("--no-verify-checksums")
         }
-        try run(arguments)
+        do { try run(arguments) } catch {
+            guard "\(error)".contains("No space left") else { throw error }
+            let wal = walStaging ?? context.instance.unfinishedDirectory + "/pg_wal"
+            let bytes = try Files.listIfPresent(wal).reduce(0) { $0 + (Files.size(of: "\(wal)/\($1)") ?? 0) }
+            context.verified.note(cloneWAL: bytes)
+            context.note(
+                "the next clone reserves room for the \(bytes.byteSize) of WAL that came during this one")
+            throw error
+        }
     }
 
     /// For a clone that must remove the old data first: has the source read all its pages, and send none.

@@ -54,38 +54,47 @@ struct Clone {
         let spaces = try tablespaces()
         try checkTablespaces(spaces, version)
         if let message = try WALStorage(instance: instance).claim() { context.note(message) }
-        try installer.removeUnfinished(spaces)
+        let isResumed = plan.backup != nil && RepositoryClone.canResume(instance)
+        if !isResumed { try installer.removeUnfinished(spaces) }
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
         let bytes = plan.source.isBorrowed ? 0 : try Self.bytes(of: plan.source, with: beside, in: context)
-        var restorer = plan.backup.flatMap {
-            bytes < $0.leastBytes ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
+        let restorer = plan.backup.flatMap {
+            bytes < $0.leastBytes && !isResumed
+                ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
         }
         if let why = plan.whyNoBackup { noteFallback(why) }
         let isReused = restorer != nil && !isForeign && Files.isDirectory(instance.data("base"))
-        try makeRoom(
-            for: bytes, in: parent, version, reusing: isReused ? restorer : nil, checksSource: restorer == nil
-        )
-        do {
-            if let known = restorer, try !restore(by: known, spaces) { restorer = nil }
-            if restorer == nil {
-                try baseBackup.take(spaces, walStaging: installer.walStaging)
-                try checkBackup()
+        if !isResumed {
+            try makeRoom(
+                for: bytes, in: parent, version, reusing: isReused ? restorer : nil,
+                checksSource: restorer == nil)
+        }
+        do { try copy(spaces, by: restorer) } catch {
+            if plan.backup == nil || !RepositoryClone.canResume(instance) {
+                try installer.removeUnfinished(spaces)
             }
-            if plan.source.foreignParameters != nil {
-                try SourceSettings(source: plan.source, context: context).write(
-                    into: instance.unfinishedDirectory)
-            }
-            if !plan.source.isBorrowed { try fetchLinkedSettings(areLinks: restorer == nil) }
-            try grantGroupAccess(spaces)
-        } catch {
-            try installer.removeUnfinished(spaces)
             throw error
         }
         try installer.install(spaces, version, isForeign: isForeign)
         guard !isSaved, previous.exists else { return }
         try previous.keep(because: "its diverged WAL could not be saved")
         context.note("\(instance.previousDirectory) may hold diverged writes, and stays until you remove it")
+    }
+
+    private func copy(_ spaces: [Tablespace], by restorer: RepositoryClone?) throws {
+        let isRestored = try restorer.map { try restore(by: $0, spaces) } ?? false
+        if !isRestored {
+            try baseBackup.take(spaces, walStaging: installer.walStaging)
+            try checkBackup()
+        }
+        if plan.source.foreignParameters != nil {
+            try SourceSettings(source: plan.source, context: context).write(
+                into: instance.unfinishedDirectory)
+        }
+        if !plan.source.isBorrowed { try fetchLinkedSettings(areLinks: !isRestored) }
+        try grantGroupAccess(spaces)
+        try RepositoryClone.forbidResuming(instance)
     }
 
     /// - Returns: false when the source must give a base backup after all.
@@ -96,6 +105,8 @@ struct Clone {
             return true
         } catch {
             try context.cancellation.check(doing)
+            // The restored files are not given up for a source that is gone.
+            try checkSource()
             noteFallback("\(error)")
             try installer.removeUnfinished(spaces)
             return false
@@ -269,11 +280,14 @@ struct Clone {
         for bytes: UInt64, in parent: String, _ version: String, reusing restorer: RepositoryClone?,
         checksSource: Bool
     ) throws {
-        let needed = bytes + Self.spareBytes
+        let walPath = WALStorage(instance: instance).wanted
+        // It counts for one attempt, since the source may write less by the one after it.
+        let walBytes = context.verified.takeCloneWAL()
+        let needed = bytes + Self.spareBytes + (walPath == nil ? walBytes : 0)
         let total = try Files.space(at: parent).total
         let needs =
             [(parent, needed)]
-            + (WALStorage(instance: instance).wanted.map { [($0, WALStorage.spareBytes)] } ?? [])
+            + (walPath.map { [($0, WALStorage.spareBytes + walBytes)] } ?? [])
         func shortage(withoutData: Bool = false) throws -> PostgresError? {
             for (path, bytes) in needs {
                 let free = try Files.freeBytes(at: path)

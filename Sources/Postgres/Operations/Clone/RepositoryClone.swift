@@ -11,24 +11,63 @@ struct RepositoryClone {
     private var instance: PostgresInstance { context.instance }
     private var directory: String { instance.unfinishedDirectory }
 
+    /// Whether an interrupted restore has left files that a delta restore can complete.
+    static func canResume(_ instance: PostgresInstance) -> Bool {
+        ["backup.manifest", restoredMark].contains { Files.exists("\(instance.unfinishedDirectory)/\($0)") }
+    }
+
+    static func forbidResuming(_ instance: PostgresInstance) throws {
+        try Files.removeDurably("\(instance.unfinishedDirectory)/\(restoredMark)")
+    }
+
+    /// Takes over from pgBackRest's manifest, which lies there only while it restores.
+    private static let restoredMark = "matriarch.restored"
+
     /// Takes the old data's tables into the new directory, so that only what differs is restored. They are
     /// moved only out of data that is about to be removed.
     func reuseTables(moving: Bool) throws {
         try Files.makeDirectories(directory + "/base", mode: 0o700)
         do {
-            try (moving ? PostgresFiles.move : PostgresFiles.copy)(
-                "base", instance.data("base"), directory + "/base")
+            try moving
+                ? PostgresFiles.move("base", from: instance.data("base"), to: directory + "/base")
+                : copyTables()
             // Without it pgBackRest makes no delta restore.
             try Files.copyDurably(instance.data("PG_VERSION"), to: directory + "/PG_VERSION")
         } catch {
-            context.note("the old data can't be reused, so all is restored: \(error)")
             try Files.removeTree(directory)
+            try context.cancellation.check(Self.reusing)
+            context.note("the old data can't be reused, so all is restored: \(error)")
+        }
+    }
+
+    private static let reusing = "copying the old tables"
+
+    /// On XFS and Btrfs the copies share their blocks with the old files, and take no time.
+    private func copyTables() throws {
+        let databases = try PostgresFiles.names(in: instance.data("base"), as: "base").map {
+            instance.data("base/\($0)")
+        }
+        let copy = try ChildProcess.spawn(
+            executable: "/bin/cp",
+            arguments: ["-RLpv", "--reflink=auto", "-t", directory + "/base"] + databases,
+            environment: PostgresInstance.plainEnvironment, standardOutput: .capture(limit: 1 << 12),
+            standardError: .capture(limit: 1 << 12), deathSignal: SIGKILL)
+        var files = 0
+        let exit = try copy.finish {
+            !context.cancellation.isCancelled
+        } onOutput: { _, lines in
+            files += lines.count { $0 == UInt8(ascii: "\n") }
+            context.tell(.progress("\(files) files of the old data copied"))
+        }
+        guard exit?.isSuccess == true else {
+            throw PostgresError.refused(Self.reusing, copy.captured(.error))
         }
     }
 
     /// - Parameter walStaging: see `CloneInstaller`.
     func restore(_ spaces: [Tablespace], walStaging: String?) throws {
-        let isDelta = Files.exists(directory + "/PG_VERSION")
+        let isDelta = Files.exists(directory + "/PG_VERSION") || Self.canResume(instance)
+        for path in [directory + "/pg_wal", walStaging].compactMap({ $0 }) { try Files.removeTree(path) }
         try ArchiveReader.with(backup.policy, at: instance, context.cancellation) { reader in
             let known = try info(reader.tool)
             guard Set((known.tablespace ?? []).map { String($0.oid) }) == Set(spaces.map(\.oid)) else {
@@ -37,6 +76,11 @@ struct RepositoryClone {
             let how = isDelta ? ": only the files that differ" : ""
             context.note("backup \(backup.label) is restored from \(backup.policy.repository.location)\(how)")
             try copyFiles(reader.tool, spaces, isDelta: isDelta)
+            // pgBackRest flushes only the files that it writes.
+            if isDelta {
+                try UpgradeFiles.run("/bin/sync", ["--file-system", directory] + spaces.map(\.staging))
+            }
+            try Files.replace("\(directory)/\(Self.restoredMark)", "")
             if let walStaging {
                 try Files.removeTree(directory + "/pg_wal")
                 try Files.makeDirectory(walStaging)
@@ -66,12 +110,13 @@ struct RepositoryClone {
                 "--log-level-console=detail",
             ]
             + spaces.map { "--tablespace-map=\($0.oid)=\($0.staging)" } + (isDelta ? ["--delta"] : [])
-        var told = 0
+        var (told, pace) = (0, TransferPace())
         try tool.run(words, within: nil, isWanted: { !context.cancellation.isCancelled }) { line in
             guard let percent = PgBackRest.restoredShare(in: line).map({ Int($0 * 100) }), percent > told
             else { return }
             told = percent
-            context.tell(.progress("\(percent)% of backup \(backup.label)"))
+            let left = pace.timing(TransferProgress(bytes: UInt64(percent), total: 100)).timeLeftText
+            context.tell(.progress("\(percent)% of backup \(backup.label)\(left)"))
         }
     }
 

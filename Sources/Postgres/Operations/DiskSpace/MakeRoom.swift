@@ -43,7 +43,10 @@ struct MakeRoom {
         Deadline.pause(Self.interval)
         let now = DiskContents(of: instance, onDiskOf: plan.path)
         survey = try DiskSurvey(before: before, now: now, context: context, session: session).text()
-        guard plan.checkpoints else { return }
+        // Each checkpoint costs full-page writes, and frees nothing but WAL.
+        guard plan.checkpoints, try UInt64(now.bytes[.wal] ?? 0) > Files.freeBytes(at: plan.path) / 20 else {
+            return
+        }
         try session.checkpoint(until: .after(Self.checkpointTimeout)) { !context.cancellation.isCancelled }
     }
 }

@@ -30,7 +30,8 @@ struct Rewind {
         func fetcher() -> WALFetcher {
             WALFetcher(
                 instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
-                systemIdentifier: plan.systemIdentifier, segmentBytes: control.segmentBytes)
+                repositories: plan.repositories, systemIdentifier: plan.systemIdentifier,
+                segmentBytes: control.segmentBytes)
         }
         let begin: LSN
         do {
@@ -117,7 +118,9 @@ struct Rewind {
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
     private func checkSourceFiles(_ session: Connection) throws {
         let question = SourceFiles.openingAll(major: session.version.major)
-        do { _ = try session.query(question, until: .after(.seconds(60))) } catch {
+        do { try session.stream(question, until: context.cancellation) { _ in } } catch let error
+            as PostgresError
+        {
             throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")
         }
     }
@@ -163,6 +166,20 @@ struct Rewind {
 
     // MARK: afterwards
 
+    /// A failure from here on costs a clone, so a source that does not answer is waited for. The node cancels
+    /// the rewind when another member has become the primary.
+    private func outlastingOutages(_ step: () throws -> Void) throws {
+        while true {
+            do { return try step() } catch let error as PostgresError
+                where error.isOutage
+            {
+                try context.cancellation.check(doing)
+                context.tell(.progress("\(plan.source.member) is asked again for WAL: \(error)"))
+                Deadline.pause(.seconds(1))
+            }
+        }
+    }
+
     /// Fetches all WAL from the start of replay to the minimum recovery point, so that the rewound standby
     /// can start and report its position without any other member.
     private func complete(_ fetcher: WALFetcher, since begin: LSN) throws {
@@ -179,7 +196,7 @@ struct Rewind {
             throw PostgresError.refused(
                 doing, "pg_rewind left no start position in backup_label, or no timeline history file")
         }
-        try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn)
+        try outlastingOutages { try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn) }
         let size = fetcher.segmentBytes
         let last = control.minimumRecovery.lsn.bytes / size
         try target.returnKeptWAL(before: last, segmentBytes: size)
@@ -189,8 +206,12 @@ struct Rewind {
                 history?.timeline(of: number, segmentBytes: size, newest: plan.source.timeline) ?? 1
             let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
             if Files.exists("\(context.wal.path)/\(name)") { continue }
+            context.tell(
+                .progress("\(((last + 1 - min(number, last)) * size).byteSize) of WAL are left to fetch"))
             // A sibling may not have all of a recent segment yet.
-            try fetcher.fetch([name], from: number >= begin.bytes / size ? [plan.source] : nil)
+            try outlastingOutages {
+                try fetcher.fetch([name], from: number >= begin.bytes / size ? [plan.source] : nil)
+            }
         }
         try markAsReceived(before: last, segmentBytes: size)
     }

@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Gives a running standby the next segments of the history from the backup repository
+/// Gives a running standby the next segments of the history from the backup repository or the primary
 /// (docs/internals/rejoin.md: Clones from the repository).
 struct FetchWAL {
     let plan: WALFetchPlan
@@ -12,18 +12,28 @@ struct FetchWAL {
     private static let replayTimeout = Duration.seconds(15)
     private let doing = "fetching WAL"
 
+    private var isArchived: Bool { plan.end.lsn < plan.oldest || plan.newest == nil }
+
     func run() throws {
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
         try fetchHistories()
         try ClosedStandby(instance: context.instance).forget()
         let control = try ControlData.read(context.instance)
         let fetcher = WALFetcher(
-            instance: context.instance, wal: context.wal, sources: [], repositories: plan.policies,
+            instance: context.instance, wal: context.wal, sources: isArchived ? [] : [plan.source],
+            repositories: plan.policies,
             systemIdentifier: control.systemIdentifier, segmentBytes: control.segmentBytes,
             cancellation: context.cancellation)
         // The segment in which the local WAL ends may bring nothing new.
-        do { try fetcher.fetch(names(size: control.segmentBytes), atLeast: 2) } catch let lack as Impossible {
+        let names = try names(size: control.segmentBytes)
+        guard !names.isEmpty else { throw PostgresError.refused(doing, "the next segment is not complete") }
+        do { try fetcher.fetch(names, atLeast: 2) } catch let lack as Impossible {
             throw PostgresError.refused(doing, lack.description)
+        }
+        guard isArchived else {
+            // As a walreceiver does, or Postgres would archive them again after a promotion.
+            for name in names where try fetcher.holds(name) { try ArchiveMarks(context.wal).addDone(name) }
+            return
         }
         context.note(
             "WAL that the primary has removed is fetched from the backup repository", ifNewAbout: "archive")
@@ -40,13 +50,13 @@ struct FetchWAL {
     }
 
     /// Each segment has the timeline that owns it in the primary's history, so no abandoned WAL comes. The
-    /// last is the primary's oldest, since a record may go on in it.
+    /// last from a repository is the primary's oldest, since a record may go on in it.
     private func names(size: UInt64) throws -> [String] {
         let room = min(Self.roundBytes, try Files.freeBytes(at: context.wal.path) / 4)
         let first = plan.end.lsn.bytes / size
-        let last = min(plan.oldest.bytes / size, first + max(1, room / size))
+        let end = isArchived ? plan.oldest.bytes / size + 1 : (plan.newest ?? .zero).bytes / size
         let history = context.wal.history(plan.source.timeline) ?? TimelineHistory(parsing: "")
-        return (first...max(first, last)).map { number in
+        return (first..<max(first, min(end, first + 1 + max(1, room / size)))).map { number in
             let owner = history.timeline(of: number, segmentBytes: size, newest: plan.source.timeline)
             return WALNames.segment(LSN(number * size), timeline: owner, segmentBytes: size)
         }

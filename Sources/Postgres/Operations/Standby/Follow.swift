@@ -97,6 +97,21 @@ struct Follow {
         return report
     }
 
+    /// Whether the upstream's history has the next record. A standby that lags nearly always ends amid one,
+    /// and its restart would replay all WAL since the last restartpoint.
+    private func goesOn(after end: Position, in context: OperationContext) -> Bool {
+        do {
+            let session = try upstream.replicationSession(from: context.instance, until: context.deadline)
+            let row = try session.command("TIMELINE_HISTORY \(upstream.timeline)", until: context.deadline)
+                .first
+            let history = TimelineHistory(parsing: row?.last.flatMap { $0 } ?? "")
+            return history.branches.contains { $0.timeline == end.timeline && $0.left > end.lsn }
+        } catch {
+            Log.info("the upstream's timeline history can't be read", [("error", "\(error)")])
+            return false
+        }
+    }
+
     /// Cuts a partial record off the end of the WAL. Postgres keeps what it has read of the record, so it
     /// must be restarted.
     private func cutBegunRecord(in context: OperationContext) throws {
@@ -110,6 +125,7 @@ struct Follow {
         guard let begun = BegunRecord(at: end, in: context.wal, segmentBytes: control.segmentBytes) else {
             return
         }
+        if goesOn(after: end, in: context) { return }
         context.note(
             "the WAL ends with a partial record at \(end), whose rest was lost with the "
                 + "primary: it is cut off"

@@ -67,7 +67,7 @@ struct Launcher {
             throw PostgresError.refused("starting Postgres", "the guard reports no running postmaster")
         }
         let deadline = Deadline.after(Self.startTimeout)
-        while !deadline.isPast {
+        while !deadline.isPast, !context.cancellation.isCancelled {
             guard let entry = ProcessTable.entry(pid), entry.state != "Z" else { break }
             // Postgres forks for each session that it refuses.
             let file = PostmasterFile(in: instance.dataDirectory)

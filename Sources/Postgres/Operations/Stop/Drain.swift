@@ -8,6 +8,11 @@ struct Drain {
     /// at one. So the looks follow each other closely at first.
     private static let (quickTime, quickInterval) = (Duration.milliseconds(500), Duration.microseconds(200))
     private static let interval = Duration.milliseconds(20)
+    /// So many busy clients are never all caught, while those that were wait. They all go on until the
+    /// transactions that were found open have ended.
+    private static let crowd = 100
+    private static let isCaught =
+        "state = 'idle' and (select count(xact_start) < \(crowd) from client)"
 
     /// Ends every session that is between two transactions, until none is left or time is up.
     ///
@@ -15,6 +20,9 @@ struct Drain {
     /// disconnects by itself, and none of its clients notices.
     func drain(within limit: Duration) {
         let end = Deadline.after(limit)
+        // Of a crowd: the transactions that are still waited for.
+        var awaited: Set<Substring>?
+        defer { flush(endingAll: awaited != nil) }
         // The sessions that no proxy keeps get the last of the time, whatever the others do.
         context.sessionMover?.hold(until: .after(limit - min(limit / 5, Self.quickTime)))
         defer { context.sessionMover?.seal() }
@@ -24,9 +32,13 @@ struct Drain {
         _ = context.statusQuery.look()
         do {
             while !end.isPast, !context.cancellation.isCancelled {
-                guard try clientsLeft(sendingAway: graceEnd.isPast, until: end) > 0 else { return }
-                let isQuick = graceEnd.isPast && !quickEnd.isPast
-                Deadline.pause(isQuick ? Self.quickInterval : Self.interval)
+                let began = BootClock.now()
+                let isCatching = graceEnd.isPast && awaited == nil
+                let (count, open) = try clientsLeft(ending: isCatching ? Self.isCaught : "false", until: end)
+                awaited = awaited?.intersection(open) ?? (open.count >= Self.crowd ? Set(open) : nil)
+                if count == 0 || graceEnd.isPast && awaited?.isEmpty == true { return }
+                let least = isCatching && !quickEnd.isPast ? Self.quickInterval : Self.interval
+                Deadline.pause(Deadline.rest(since: began, within: least...Self.interval))
             }
             context.note(
                 "clients were still active when drain_timeout expired: their sessions are terminated")
@@ -36,18 +48,36 @@ struct Drain {
         }
     }
 
+    /// Commits with `synchronous_commit = off` reach the standbys even if the shutdown is cut short.
+    private func flush(endingAll: Bool) {
+        let end = Deadline.after(.seconds(1))
+        do {
+            if endingAll { _ = try clientsLeft(ending: "true", until: end) }
+            _ = try context.statusQuery.connected(until: end).query(SyncCommit.emptyRecord, until: end)
+        } catch {
+            Log.warning("the WAL can't be flushed before the shutdown", [("error", "\(error)")])
+        }
+    }
+
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
-    private func clientsLeft(sendingAway: Bool, until end: Deadline) throws(PostgresError) -> Int {
+    ///
+    /// - Returns: how many there are, and a name for each open transaction.
+    private func clientsLeft(ending condition: String, until end: Deadline) throws(PostgresError) -> (
+        count: Int, open: [Substring]
+    ) {
         let mark = context.sessionMover?.listenerMark.replacing(scalar: "'", with: "''")
         let question = """
-            select count(*),
-                count(case when \(sendingAway) and state = 'idle' then pg_terminate_backend(pid) end)
-            from pg_stat_get_activity(null) where backend_type = 'client backend'
-                and application_name <> '\(PostgresInstance.applicationName)'
-                and application_name not like 'pgBackRest [%'
-                \(mark.map { "and query <> '\($0)'" } ?? "")
+            with client as (
+                select pid, state, xact_start from pg_stat_get_activity(null)
+                where backend_type = 'client backend'
+                    and application_name <> '\(PostgresInstance.applicationName)'
+                    and application_name not like 'pgBackRest [%'
+                    \(mark.map { "and query <> '\($0)'" } ?? ""))
+            select count(*), string_agg(pid || ' ' || xact_start, ','),
+                count(case when \(condition) then pg_terminate_backend(pid) end)
+            from client
             """
         let answer = try context.statusQuery.connected(until: end).query(repeated: question, until: end)
-        return answer.value.flatMap { Int($0) } ?? 0
+        return (answer.value.flatMap { Int($0) } ?? 0, answer.first?[1]?.split(separator: ",") ?? [])
     }
 }

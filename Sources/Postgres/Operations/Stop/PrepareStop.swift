@@ -1,4 +1,3 @@
-internal import Consensus
 internal import Platform
 internal import Supervision
 
@@ -9,8 +8,9 @@ struct PrepareStop {
     /// The next primary's Postgres, which is prewarmed during the first checkpoint.
     var warming: Upstream?
 
-    /// A checkpoint that takes longer is not repeated.
-    private static let repeatTime = Timings.switchoverTimeout / 3
+    /// The time in which the proxies read their idle sessions.
+    private static let surveyTime = Duration.seconds(20)
+    private static let progressInterval = Duration.seconds(1)
     /// Resending this much of a segment takes no noticeable time.
     private static let negligibleBytes = 1 << 20
     /// A successor that takes longer gets the rest while Postgres stops.
@@ -22,27 +22,47 @@ struct PrepareStop {
     /// Larger segments are not filled.
     private static let mostPieces = 64
 
-    func run(in context: OperationContext) throws {
+    /// - Returns: `CheckpointRounds.shortest`.
+    @discardableResult
+    func run(in context: OperationContext) throws -> Duration? {
         let session = try context.openSession()
-        func checkpoint() throws { try session.checkpoint { !context.cancellation.isCancelled } }
-        let (limit, surveyEnd) = (Deadline.after(Self.repeatTime), Deadline.after(Self.repeatTime * 2))
+        var rounds = CheckpointRounds()
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
-        try checkpoint()
+        repeat { try checkpoint(&rounds, session, in: context) } while successor != nil && rounds.isAnotherDue
         if let bytes = prewarm?.finish(), bytes > 0 {
             Log.info("prewarmed the next primary", [("bytes", "\(bytes)")])
         }
-        guard let successor else { return }
-        context.sessionMover?.prepare(until: surveyEnd)
+        guard let successor else { return nil }
+        context.sessionMover?.prepare(until: .after(Self.surveyTime))
+        // Where the disk can't keep up, more WAL only sets the successor back.
+        guard rounds.hasBecomeShort else { return rounds.shortest }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
-        // This one writes what changed during the first, and in a nearly full segment creates the next.
-        if !limit.isPast { try checkpoint() }
+        // This one writes what has changed since, and in a nearly full segment creates the next.
+        try checkpoint(&rounds, session, in: context)
         if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
             || isFilled
         {
             try awaitFlush(by: successor, session, in: context)
         }
+        return rounds.shortest
+    }
+
+    private func checkpoint(
+        _ rounds: inout CheckpointRounds, _ session: Connection, in context: OperationContext
+    ) throws {
+        let began = BootClock.now()
+        let former = rounds.shortest.map { "; the one before took \($0.wholeSeconds) s" } ?? ""
+        var nextProgress = Deadline.after(Self.progressInterval)
+        try session.checkpoint {
+            !context.cancellation.isCancelled
+        } written: { bytes in
+            guard nextProgress.isPast else { return }
+            nextProgress = Deadline.after(Self.progressInterval)
+            context.tell(.progress("\(bytes.byteSize) written in \(began.elapsed.wholeSeconds) s\(former)"))
+        }
+        rounds.ended(after: began.elapsed)
     }
 
     /// Switches to a new WAL segment. Before a standby acknowledges anything to a new primary, it fetches the
@@ -64,20 +84,22 @@ struct PrepareStop {
     /// - Returns: whether WAL was written.
     private func fillSegment(_ session: Connection, in context: OperationContext) throws -> Bool {
         let piece = """
-            select pg_logical_emit_message(true, 'matriarch', repeat('0', least($1::int, room)))
+            select room, pg_logical_emit_message(true, 'matriarch', repeat('0', least($1::int, room)))
             from pg_control_init(), pg_walfile_name_offset(pg_current_wal_insert_lsn()),
                 lateral (select bytes_per_wal_segment - file_offset - $2::int as room) rest
             where room > $1 / 8 and bytes_per_wal_segment <= $1 * $3::int
             """
         let values = [Self.pieceBytes, Self.spareBytes, Self.mostPieces].map(String.init)
-        var pieces = 0
+        var least = Int.max
         _ = try session.query("begin", until: context.deadline)
-        while pieces < Self.mostPieces, try session.query(piece, values, until: context.deadline).value != nil
+        // Clients that write much begin the next segment meanwhile.
+        while let room = try session.query(piece, values, until: context.deadline).value.flatMap({ Int($0) }),
+            room < least
         {
-            pieces += 1
+            least = room
         }
         _ = try session.query("rollback", until: context.deadline)
-        return pieces > 0
+        return least < .max
     }
 
     private func awaitFlush(by successor: String, _ session: Connection, in context: OperationContext) throws

@@ -10,18 +10,33 @@ struct Shutdown {
     /// The time that the guard needs to kill Postgres after the bound.
     static let killTimeout = Duration.seconds(5)
 
-    /// - Parameter standbys: the application names of standbys that need not receive the end of the WAL.
-    func stop(_ bound: Duration, leavingBehind standbys: [String] = []) throws {
+    /// The longest bound that the guard takes. It keeps to the lease all the same.
+    private static let longestBound = Duration.seconds(86_400)
+
+    /// See `PostgresOrder.stop`.
+    func stop(_ bound: Duration, leavingBehind standbys: [String] = [], isPatient: Bool = false) throws {
         if let pid = try context.guardEndpoint.state().postmaster {
             let milliseconds = UInt32(clamping: max(0, bound.milliseconds))
             let dispensable = walsenders(to: standbys)
             // This marks a pause of replay that the poller has not seen yet.
             if Files.exists(context.instance.standbySignal) { _ = context.statusQuery.look() }
-            let begun = BootClock.now()
-            _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: milliseconds))
+            let checkpointer = isPatient ? try Postmaster(context.instance, pid: pid)?.checkpointer() : nil
+            var end = Deadline.after(bound)
+            let granted = checkpointer == nil ? milliseconds : UInt32(Self.longestBound.milliseconds)
+            _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: granted))
             var stragglers = Stragglers(instance: context.instance, postmaster: pid, dispensable: dispensable)
-            try awaitEnd(hurrying: &stragglers, until: .after(bound + Self.killTimeout))
-            if begun.elapsed >= bound, !stragglers.left.isEmpty {
+            var progress = checkpointer?.progress
+            let before = checkpointer?.writtenBytes ?? 0
+            try awaitEnd(hurrying: &stragglers, until: end) {
+                guard let checkpointer, let written = checkpointer.writtenBytes, !end.isPast,
+                    exchange(&progress, with: checkpointer.progress) != progress
+                else { return end }
+                context.tell(
+                    .progress("its checkpoint has written \((max(written, before) - before).byteSize)"))
+                end = Deadline.after(bound)
+                return end
+            }
+            if end.isPast, !stragglers.left.isEmpty {
                 let names = stragglers.left.joined(separator: ", ")
                 context.note(
                     "Postgres did not stop within \(milliseconds) ms and was killed; processes "
@@ -57,11 +72,15 @@ struct Shutdown {
         return try context.statusQuery.connected(until: limit).query(question, until: limit)
     }
 
-    private func awaitEnd(hurrying stragglers: inout Stragglers, until deadline: Deadline) throws {
-        var nextLook = Deadline.after(Stragglers.gracePeriod)
+    /// - Parameter postpone: is asked now and then for a later end.
+    private func awaitEnd(
+        hurrying stragglers: inout Stragglers, until first: Deadline, postpone: () -> Deadline
+    ) throws {
+        var (end, nextLook) = (first, Deadline.after(Stragglers.gracePeriod))
         let postmaster = try ProcessTable.entry(stragglers.postmaster).flatMap { try ProcessHandle($0) }
         while try context.guardEndpoint.state().postmaster != nil {
-            guard !deadline.isPast else {
+            if end.isPast { _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: 0)) }
+            guard !(end + Self.killTimeout).isPast else {
                 throw PostgresError(
                     .timedOut, "stopping Postgres",
                     "some of its processes can't be killed: check the disk and dmesg")
@@ -69,7 +88,7 @@ struct Shutdown {
             stragglers.leaveBehind()
             if nextLook.isPast {
                 for text in stragglers.hurry() { context.note(text) }
-                nextLook = Deadline.after(Stragglers.interval)
+                (end, nextLook) = (postpone(), Deadline.after(Stragglers.interval))
             }
             // Once the postmaster has ended, the guard only has to collect its children.
             if postmaster?.waitUntilGone(until: .after(Stragglers.glance / 4)) != false {

@@ -59,6 +59,7 @@ struct Stragglers {
         if !isWritten { isWritten = hasShutdownCheckpoint }
         let senders = named.filter { $0.1.hasPrefix("walsender") }
         guard isWritten else {
+            shortenTimeout(of: senders.map(\.0))
             // The shutdown checkpoint itself waits for consumers of logical slots.
             return senders.filter { !$0.1.contains(" streaming ") }.compactMap { hurryWalsender($0.0, $0.1) }
         }
@@ -68,6 +69,15 @@ struct Stragglers {
         // ends the other processes too.
         if senders.allSatisfy({ isDeaf($0.0) }) { for (sender, _) in senders { send(SIGKILL, to: sender) } }
         return messages
+    }
+
+    /// A reader that hangs with WAL in flight delays the checkpoint itself, and only its timeout ends that. A
+    /// postmaster that stops passes no reload on.
+    private func shortenTimeout(of senders: [ProcessTable.Entry]) {
+        do {
+            guard !senders.isEmpty, try Gate(instance: instance).shortenSenderTimeout() else { return }
+            for sender in senders { send(SIGHUP, to: sender) }
+        } catch { Log.warning("wal_sender_timeout can't be shortened", [("error", "\(error)")]) }
     }
 
     private var hasShutdownCheckpoint: Bool {

@@ -15,7 +15,8 @@ extension PostgresInstance {
     {
         let all = try databases(session, until: deadline)
         let isPrimary = !Files.exists(standbySignal)
-        let first = isPrimary ? Set(all.filter(hasUnloggedRelations).map(\.name)) : []
+        let half = Deadline.after(deadline.remaining / 2)
+        let first = isPrimary ? Set(all.filter { !half.isPast && hasUnloggedRelations($0) }.map(\.name)) : []
         let names = all.map(\.name)
         var tour = Self.doctorsTour.withLock { $0 }
         defer { Self.doctorsTour.withLock { $0 = tour } }
@@ -29,7 +30,8 @@ extension PostgresInstance {
         let deadline = Deadline.after(budget)
         do throws(PostgresError) {
             let all = try databases(try openSession(until: deadline), until: deadline)
-            let names = all.filter(hasUnloggedRelations).map(\.name)
+            // Those that there is no time to list are reported as not looked at.
+            let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
             var tour = DatabaseTour()
             return ask(HealthQuestion.unlogged, in: names, on: &tour, until: deadline).map(\.text)
         } catch { return ["unlogged tables, which a switchover empties, were not looked for: \(error)"] }

@@ -11,7 +11,10 @@ struct HealthQuestion {
 
     /// The questions about the whole server.
     static let all =
-        [archiving, prepared, wraparound, databaseCollations, checksums, slots, formerSlots, replay]
+        [
+            archiving, prepared, wraparound, databaseCollations, checksums, slots, formerSlots, replay,
+            conflicts,
+        ]
         + unreplicated
         + logins
 
@@ -96,6 +99,28 @@ struct HealthQuestion {
             select 'max_standby_streaming_delay = -1: one long query holds up replay, and so a switchover',
                    'alter system set max_standby_streaming_delay = ''30s''; select pg_reload_conf()'
             where current_setting('max_standby_streaming_delay') = '-1'
+            """)
+
+    /// Postgres tells only who holds a lock. Of a snapshot or a buffer pin, the oldest session is the likely
+    /// holder. The text of a query may hold secrets, and is left to those who may read pg_stat_activity.
+    private static let conflicts = HealthQuestion(
+        subject: "replay", severity: .warning,
+        statement: """
+            select 'a query holds up WAL replay: '
+                       || case when s.wait_event_type = 'Lock' then '' else 'probably ' end
+                       || format('process %s of role %s in database %s (application "%s"), %s, begun %s',
+                                 a.pid, a.usename, a.datname, a.application_name, a.state,
+                                 date_trunc('second', a.xact_start)),
+                   format('there: select query from pg_stat_activity where pid = %s; to end it: '
+                          || 'select pg_terminate_backend(%1$s)', a.pid)
+            from pg_stat_activity s join pg_stat_activity a on case
+                when s.wait_event_type = 'Lock' then a.pid in (
+                    select h.pid from pg_locks w join pg_locks h using (database, relation)
+                    where w.pid = s.pid and not w.granted and h.granted)
+                else (s.wait_event like 'RecoveryConflict%' or s.wait_event_type = 'BufferPin')
+                     and a.backend_xmin is not null and a.backend_type = 'client backend' end
+            where s.backend_type = 'startup' and a.usename <> current_user
+            order by a.xact_start limit 1
             """)
 }
 

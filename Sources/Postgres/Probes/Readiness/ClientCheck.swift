@@ -155,7 +155,12 @@ struct ClientCheck {
     static func tryRules(
         _ plan: ReadinessPlan, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
-        let hba = (try? Files.readText(AccessRules.hbaFile(instance))) ?? ""
+        let hba: String
+        do { hba = try Files.readText(AccessRules.hbaFile(instance)) } catch {
+            let reason = "the access rules are not proven: \(error)"
+            return report.faults.append(
+                ReadinessFault(.rules, reason, remedy: "let the agent read that file"))
+        }
         guard let failure = AccessRules.failure(in: hba) else {
             return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))
         }

@@ -17,6 +17,8 @@ struct LibraryCheck {
     }
 
     private static let databasesEachRound = 2
+    /// With many databases, each has its turn within so many rounds.
+    private static let longestTurn = 100
     private static let tourTime = Duration.seconds(1)
     private static let remedy =
         "install the package that has this library, in the version of the other members"
@@ -50,9 +52,13 @@ struct LibraryCheck {
             break
         }
         let seen = databases.count { visits[$0] != nil }
+        let unproven = databases.first { visits[$0] == nil }.map {
+            "; not proven in the others, such as \($0)"
+        }
         report.conclude(
             .libraries, Array(faults.prefix(2)),
-            otherwise: "new backends load their libraries, in \(seen) of \(databases.count) databases")
+            otherwise: "new backends load their libraries, in \(seen) of \(databases.count) databases"
+                + (unproven ?? ""))
     }
 
     private static func fault(of refusal: PostgresError, in database: String, on member: MemberID)
@@ -108,10 +114,12 @@ struct LibraryCheck {
         var tour = turns
         defer { turns = tour }
         let open = databases.filter { visits[$0]?.isFlawless != true }
-        let wanted = Set(tour.inTurn(databases).prefix(Self.databasesEachRound) + open)
+        let count = max(Self.databasesEachRound, databases.count / Self.longestTurn)
+        let wanted = Set(tour.inTurn(databases).prefix(count) + open)
         tour.run(databases, where: wanted.contains, until: .after(Self.tourTime)) { database in
             // A database that is being dropped, or whose catalog is locked, is visited in a later round.
-            if let visit = try? visit(database, at: instance) { visits[database] = visit }
+            let knownFault = visits[database].flatMap { $0.isFlawless ? nil : $0 }
+            visits[database] = (try? visit(database, at: instance)) ?? knownFault
             return true
         }
     }

@@ -46,7 +46,12 @@ struct StartCheck {
         report.conclude(
             .start, fault(on: member).map { [$0] } ?? [],
             otherwise: "Postgres would start with its files as they are")
-        guard let running = server?.version, let installed else { return }
+        guard let running = server?.version else { return }
+        guard let installed else {
+            dueAt = min(dueAt, .after(Self.intervalWhileFailing))
+            let reason = "the programs are not proven: `\(instance.program("postgres")) --version` fails"
+            return report.faults.append(ReadinessFault(.programs, reason, remedy: "install PostgreSQL again"))
+        }
         let version = installed.firstRange(of: "(PostgreSQL) ").map { installed[$0.upperBound...] } ?? ""
         let fault = ReadinessFault(
             .programs,

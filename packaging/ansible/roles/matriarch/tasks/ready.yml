@@ -1,6 +1,12 @@
 ---
+# A clone, a replay or a checkpoint that progresses uses up no retry.
 - name: Wait until every member is ready
-  ansible.builtin.command: matriarch status --check --json
+  ansible.builtin.shell: |
+    until status=$(matriarch status --check --json); do
+      echo "$status" | grep -Eq '"progressing" ?: ?true' || { printf '%s\n' "$status"; exit 1; }
+      sleep 2
+    done
+    printf '%s\n' "$status"
   register: matriarch_status
   until: matriarch_status.rc == 0
   retries: "{{ matriarch_ready_retries }}"
