@@ -67,6 +67,7 @@ private struct Replay {
         for machine in cluster.world.machines {
             if cluster.document?.wasRemoved(machine.agent.sender) == true { machine.loseState() }
             machine.repair()
+            machine.postgres.bulk = nil
         }
         for _ in 0..<60 where cluster.document?.pause != nil {
             for member in cluster.everybody { cluster.ask(.resume, of: member) }
@@ -75,6 +76,17 @@ private struct Replay {
     }
 
     typealias Fault = @Sendable (Cluster, _ victim: MemberID, _ drawn: [MemberID]) -> Void
+
+    private static var slow: Bulk {
+        var bulk = Bulk()
+        (bulk.redoTime, bulk.checkpointTime) = (.seconds(10), .seconds(10))
+        return bulk
+    }
+
+    private static let slowSwitchover: Fault = { cluster, victim, _ in
+        cluster.machine(victim).postgres.bulk = slow
+        cluster.switchover(to: nil, at: victim)
+    }
 
     /// Loss and delay affect all cables here, a proxy is no process of its own, and Postgres has no catalogs.
     static let faults: [String: Fault] = [
@@ -110,6 +122,11 @@ private struct Replay {
         "stop-machine": { cluster, victim, _ in cluster.machine(victim).pause(clockToo: false) },
         "full-disk": { cluster, victim, _ in cluster.fillDisk(victim) },
         "hung-disk": { cluster, victim, _ in cluster.hangStorage(victim) },
+        "slow-replay": { cluster, victim, _ in
+            for member in cluster.everybody { cluster.machine(member).postgres.bulk = slow }
+            cluster.crash(victim)
+        },
+        "slow-checkpoints": slowSwitchover, "slow-disk": slowSwitchover,
         "read-only-state": { cluster, victim, _ in
             cluster.machine(victim).doesDiskRefuse = true
             cluster.machine(victim).diskStalledUntil = cluster.now + limit

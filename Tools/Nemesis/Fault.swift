@@ -16,7 +16,8 @@ struct Fault: Sendable {
     /// - Returns: what was done, in words.
     let act: @Sendable (Scene) throws -> String
 
-    static let all = cables + deaths + halts + machines + disks + orders + [inside] + Archive.faults
+    static let all =
+        cables + deaths + halts + machines + disks + slowness + orders + [inside] + Archive.faults
 
     private static let cables = [
         Fault(name: "isolate") { scene in
@@ -126,6 +127,27 @@ struct Fault: Sendable {
             let text = "the agent of \(scene.called(node)) can't write its state"
             try scene.makeStateReadOnly(of: node)
             return text
+        },
+    ]
+
+    /// Each comes with a loss or a switchover, since it does no harm by itself.
+    private static let slowness = [
+        Fault(name: "slow-replay") { scene in
+            for node in scene.shuffled().dropFirst() { try scene.slowDown("startup", on: node) }
+            pause(.seconds(5))
+            let node = scene.victim()
+            try scene.losePower(of: node)
+            return "all members but one replay slowly, and \(node.name) loses its power"
+        },
+        Fault(name: "slow-checkpoints") { scene in
+            let node = scene.victim()
+            try scene.slowDown("checkpointer", on: node)
+            return "\(scene.called(node)) has slow checkpoints; " + scene.ask(node, "switchover", "--no-wait")
+        },
+        Fault(name: "slow-disk", least: .seconds(4), needsDisks: true) { scene in
+            let node = scene.victim()
+            try scene.slowDisk(of: node)
+            return "\(scene.called(node)) has a slow disk; " + scene.ask(node, "switchover", "--no-wait")
         },
     ]
 

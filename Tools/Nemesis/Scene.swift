@@ -25,6 +25,8 @@ final class Scene {
     /// alone.
     private let disks: [String: HangingDisk]
     private var fullDisks: Set<String> = []
+    private var slowDisks: [String: Routine] = [:]
+    private var slowProcesses: [Routine] = []
     private var readOnly: Set<String> = []
     /// The node that lost its state since the cluster was whole; only people could judge a second such loss.
     private var forgetful: String?
@@ -142,7 +144,37 @@ final class Scene {
     }
 
     /// Resumes a hung disk, since a process that waits for it can't be killed; ignored if it does not hang.
-    func letDiskGoOn(of node: ClusterNode) { try? disks[node.name]?.goOn() }
+    func letDiskGoOn(of node: ClusterNode) {
+        slowDisks.removeValue(forKey: node.name)?.stop()
+        try? disks[node.name]?.goOn()
+    }
+
+    /// A write waits for up to 0.4 s.
+    func slowDisk(of node: ClusterNode) throws {
+        letDiskGoOn(of: node)
+        slowDisks[node.name] = try Routine("slow-disk", state: ()) { _ in
+            let disk = HangingDisk(madeAt: node.ownVolume)
+            do {
+                try disk.hang()
+                pause(.milliseconds(400))
+                try disk.goOn()
+            } catch { printLine("           the disk of \(node.name) keeps its speed: \(error)") }
+            pause(.milliseconds(100))
+        }
+    }
+
+    /// That process of each Postgres there runs for a hundredth of the time.
+    func slowDown(_ title: String, on node: ClusterNode) throws {
+        let routine = try Routine("slow-process", state: Processes.Entry?.none) { process in
+            if process.map(Processes.isAlive) != true { process = node.postgresProcess(title) }
+            guard let process else { return pause(.milliseconds(200)) }
+            Processes.signal(SIGSTOP, process)
+            pause(.milliseconds(990))
+            Processes.signal(SIGCONT, process)
+            pause(.milliseconds(10))
+        }
+        slowProcesses.append(routine)
+    }
 
     /// Old WAL files are used again for a while, so somebody has to write.
     func fillDisk(of node: ClusterNode) throws {
@@ -183,6 +215,7 @@ final class Scene {
     /// Cables, disks, the repository, members' files, stopped and dead programs, a pause.
     func repair() throws {
         try cluster.network?.stretchCable(to: .zero)
+        for routine in exchange(&slowProcesses, with: []) { routine.stop() }
         try archive?.repair()
         if Files.exists(slowMark) { try Files.removeDurably(slowMark) }
         for node in cluster.nodes {
