@@ -45,7 +45,7 @@ let switchCode = """
 let targets = [
     "Consensus", "Supervision", "Config", "Simulator", "Platform", "CLinux", "CSystemd", "matriarch-simulate",
     "Lab", "CLab", "Nemesis", "CPostgres", "TestSupport", "ConsensusTests", "SupervisionTests",
-    "SimulatorTests",
+    "SimulatorTests", "Units",
 ]
 
 /// Writes the mutated tree; files that stay the same are left alone, so that a second build is short.
