@@ -80,7 +80,9 @@ struct LargeBench {
         let scale = megabytes / 111 + 1
         try Session(primary, within: .seconds(10)).run(
             "create database \(Self.database)", within: Self.timeout)
-        let database = primary.to(Self.database)
+        var database = primary.to(Self.database)
+        // A server that waits for its disk reads nothing for seconds.
+        database.parameters["tcp_user_timeout"] = "0"
         try PgBench.prepare(database, scale: scale, steps: "dt")
         let session = try Session(database, within: .seconds(10))
         try session.run(
