@@ -97,7 +97,7 @@ void postgres_settle(struct guard *guard);
 /// Whether Postgres is certainly in recovery: started as a standby, and never promoted since.
 bool postgres_is_standby(const struct guard *guard);
 bool standby_signal_exists(const struct guard *guard);
-/// Looks whether every process that a kill has left has SIGKILL pending, and notes that in `doomed`.
+/// Looks whether every process that a kill has left exits or has SIGKILL pending, and notes that in `doomed`.
 void postgres_examine(struct guard *guard);
 /// Names the processes that a kill has not ended yet.
 void postgres_survivors(char *text, size_t size);

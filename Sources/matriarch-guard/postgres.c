@@ -16,6 +16,9 @@
 #include <unistd.h>
 
 #define DEEPEST_DESCENDANT 8
+/// Fields of /proc/PID/stat, and the kernel's flag for a thread that has begun to exit.
+enum stat_field { STAT_FLAGS = 9, STAT_START_TICKS = 22 };
+#define PF_EXITING 0x4
 
 static void data_path(const struct guard *guard, const char *name, char path[static PATH_MAX]) {
     snprintf(path, PATH_MAX, "%s/%s", guard->options.data_directory, name);
@@ -47,17 +50,17 @@ static bool read_process_file(pid_t pid, const char *name, char *text, size_t si
     return count > 0;
 }
 
-/// State letter and start time of a process from /proc/PID/stat.
-static char process_stat(pid_t pid, uint64_t *start_ticks) {
+/// State letter and one number of a process from /proc/PID/stat.
+static char process_stat(pid_t pid, enum stat_field wanted, uint64_t *value) {
     char text[1024], state = '?';
-    *start_ticks = 0;
+    *value = 0;
     if (!read_process_file(pid, "stat", text, sizeof text)) return state;
     // The command in the second field may hold anything; it ends at the last parenthesis.
     char *rest = strrchr(text, ')');
     if (rest == NULL || rest[1] == 0) return state;
     state = rest[2];
-    for (int field = 2; rest != NULL && field < 22; field++) rest = strchr(rest + 1, ' ');
-    if (rest != NULL) *start_ticks = strtoull(rest + 1, NULL, 10);
+    for (unsigned field = 2; rest != NULL && field < wanted; field++) rest = strchr(rest + 1, ' ');
+    if (rest != NULL) *value = strtoull(rest + 1, NULL, 10);
     return state;
 }
 
@@ -181,7 +184,7 @@ refusal postgres_start(struct guard *guard, bool standby, char **fields, int cou
     }
     *postgres = (struct postgres){
         .pid = pid, .as_standby = standby, .signal_fd = signal_fd, .lock_fd = postgres->lock_fd};
-    process_stat(pid, &postgres->start_ticks);
+    process_stat(pid, STAT_START_TICKS, &postgres->start_ticks);
     say(5, "started Postgres %d as %s", pid, standby ? "standby" : "primary");
     return NULL;
 }
@@ -223,13 +226,17 @@ static void kill_family(pid_t pid) {
     kill(pid, SIGKILL);
 }
 
-/// Whether the process is a zombie, or has SIGKILL pending: the kernel ends it before it returns to user space.
+/// Whether the process has SIGKILL pending, or its only thread exits: it never returns to user space.
+/// The kernel drops signals to a process that exits, as hundreds of backends do for seconds.
 static bool is_doomed(pid_t pid) {
     char text[4096];
+    uint64_t flags;
+    // Before the threads are counted: one that exits starts no other.
+    process_stat(pid, STAT_FLAGS, &flags);
     if (!read_process_file(pid, "status", text, sizeof text)) return false;
     const char *pending = strstr(text, "\nShdPnd:");
     if (pending != NULL && (strtoull(pending + 8, NULL, 16) >> (SIGKILL - 1) & 1) != 0) return true;
-    return strstr(text, "\nState:\tZ") != NULL && strstr(text, "\nThreads:\t1\n") != NULL;
+    return (flags & PF_EXITING) != 0 && strstr(text, "\nThreads:\t1\n") != NULL;
 }
 
 /// What a walk over all descendants has found. Two walks with the same `digest` have seen the same processes.
@@ -310,7 +317,8 @@ static size_t survivors_size;
 static void note_survivor(pid_t pid) {
     uint64_t ticks;
     size_t used = strlen(survivors_text);
-    snprintf(survivors_text + used, survivors_size - used, " %d(%c)", pid, process_stat(pid, &ticks));
+    char state = process_stat(pid, STAT_START_TICKS, &ticks);
+    snprintf(survivors_text + used, survivors_size - used, " %d(%c)", pid, state);
 }
 
 void postgres_survivors(char *text, size_t size) {

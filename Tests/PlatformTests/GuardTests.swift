@@ -342,6 +342,31 @@ import Testing
         #expect(end.postmaster == nil && !end.isDoomed)
     }
 
+    /// The first process of a PID namespace waits for the others within its exit, where signals are dropped.
+    @Test(
+        .requiresRoot, .enabled(if: Freezer.isAvailable, "needs the freezer cgroup"),
+        .enabled("needs user namespaces") {
+            (try? GuardedPostgres.runAsOwner("/usr/bin/unshare", ["-Upf", "true"])) != nil
+        })
+    func aProcessThatIsAlreadyExitingIsDoomed() throws {
+        let node = try GuardedPostgres(standby: false)
+        let client = try node.client()
+        try node.run(client, primaryUntil: inSeconds(60))
+        let script = "sleep 999 & until [ -e ../go ]; do sleep 0.1; done"
+        _ = try node.query("COPY (SELECT WHERE false) TO PROGRAM $$unshare -Upf sh -c '\(script)' &$$")
+        func sleeper() -> ProcessTable.Entry? {
+            try? node.processes.first { ProcessTable.title(of: $0.pid).hasPrefix("sleep 999") }
+        }
+        waitUntil("it sleeps") { sleeper() != nil }
+        let child = try #require(sleeper())
+        let freezer = try Freezer(child.pid)
+        try Files.replace(node.directory.file("go"), "")
+        waitUntil("its parent exits") { ProcessTable.title(of: child.parent).isEmpty }
+        #expect(try client.request(.kill, timeout: .seconds(20)).state.isDoomed)
+        try freezer.thaw()
+        _ = try client.expectEvent(.killed)
+    }
+
     @Test(.requiresRoot) func anotherUsersConnectionIsCut() throws {
         let node = try GuardedPostgres(standby: false, extraArguments: ["--socket-mode", "0666"])
         #expect(chmod(node.directory.path, 0o755) == 0)
