@@ -111,7 +111,7 @@ enum Endpoints {
         let scrape = Scrape(report: report, now: request.now, process: .now())
         var text = Exposition()
         for metric in Metric.all { text.add(metric, scrape) }
-        if let statistics = scrape.statistics { text.add(statistics.metrics) }
+        if let statistics = scrape.statistics { text.add(statistics.scrape()) }
         return HTTPResponse(status: 200, type: "text/plain; version=0.0.4; charset=utf-8", body: text.bytes)
     }
 

@@ -36,8 +36,15 @@ public struct PostgresStatistics: Sendable {
     let replication: [Receiver]
     /// Timeline, where it ended, why.
     let history: [HistoryLine]
-    /// In Prometheus's text format.
-    let metrics: [UInt8]
+    /// For each view: its rows, and those in Prometheus's text format.
+    private let views: [(rows: [[String?]], text: [UInt8])]
+    /// Is called by each scrape.
+    public var onScrape: @Sendable () -> Void = {}
+
+    func scrape() -> [UInt8] {
+        onScrape()
+        return views.flatMap(\.text)
+    }
 
     private static let connectionsQuestion = """
         select count(*), current_setting('superuser_reserved_connections'), current_setting('max_connections')
@@ -64,7 +71,8 @@ public struct PostgresStatistics: Sendable {
     /// - Parameters:
     ///   - answers: to `questions`.
     ///   - server: address and port, for the label that postgres_exporter puts on everything.
-    public init?(_ answers: [Answer], server: String, at now: Instant) {
+    ///   - last: the sample before, whose text is taken where the rows are the same.
+    public init?(_ answers: [Answer], server: String, after last: Self? = nil, at now: Instant) {
         guard answers.count == Self.ownQuestions.count + PostgresView.all.count,
             let slots = answers[0].rows.first, slots.count == 3,
             let start = answers[1].rows.first, start.count == 2
@@ -81,11 +89,13 @@ public struct PostgresStatistics: Sendable {
                 user: row[0], name: row[1], address: row[2], state: row[3], synchronous: row[4],
                 priority: row[5].flatMap { Int($0) })
         }
-        var text = Exposition()
-        for (view, answer) in zip(PostgresView.all, answers.dropFirst(3)) {
-            text.add(view, answer.rows, server: server)
+        views = PostgresView.all.enumerated().map { index, view in
+            let rows = answers[Self.ownQuestions.count + index].rows
+            if let known = last?.views[index], known.rows == rows { return known }
+            var text = Exposition()
+            text.add(view, rows, server: server)
+            return (rows, text.bytes)
         }
-        metrics = text.bytes
     }
 }
 

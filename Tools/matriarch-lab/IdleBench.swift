@@ -62,6 +62,13 @@ struct IdleBench {
         try Session(primary.database.to("template1"), within: .seconds(10)).run(tables)
         _ = try primary.value(of: (1...500).map { "create database d\($0)" })
         try SteadyLoad.settle(cluster.databaseEndpoints, primary: primary.database, within: .seconds(900))
+        // Each `status --check` asks for a round, in which every member tries new databases for a second.
+        try until("each database was tried once", within: .seconds(900)) {
+            _ = try primary.command("status", "--check", within: .seconds(120))
+            let tours = try primary.command("checks", "--json").output.matches(
+                of: #/in (\d{3}) of \1 databases/#)
+            return tours.count == cluster.nodes.count
+        }
         let files = try primary.value("select count(*) from pg_database, pg_ls_dir('base/' || oid)") ?? ""
         let names = ["status, s"] + Self.roles.flatMap { ["\($0), % of a core", "its Postgres"] }
         var table = Table(["", "empty", "500 databases, \(files) files", "ratio"])

@@ -1,5 +1,6 @@
 public import Platform
 internal import Supervision
+internal import Synchronization
 
 /// Asks the local Postgres a fixed list of questions now and then, on a thread and a session of its own, so
 /// that checks and metrics need not ask anybody.
@@ -14,6 +15,10 @@ public final class StatisticsSampler: Sendable {
     private static let timeout = budget + .seconds(2)
     /// A costly question rests so many times as long as it took: sizes of many tables take seconds.
     private static let restsForEach: Int64 = 100
+    /// While nobody reads the answers, those rest longer, and so do answers about many databases.
+    private static let (idleRestsForEach, manyRows): (Int64, Int) = (2000, 200)
+    /// The time after which a reader counts as gone, and the longest rest for that reason.
+    private static let idleTime = Duration.seconds(600)
 
     public struct Question: Sendable {
         let statement: String
@@ -31,8 +36,8 @@ public final class StatisticsSampler: Sendable {
     /// What the sampler's thread keeps between two samples.
     struct Memory {
         fileprivate var session: Connection?
-        /// The answers to costly questions, by their statements.
-        fileprivate var answers: [String: (answer: Answer, until: Deadline)] = [:]
+        /// The answers that may stand in for the next, by their statements.
+        fileprivate var answers: [String: (answer: Answer, at: Instant)] = [:]
         fileprivate var warning = ThrottledWarning()
     }
 
@@ -53,6 +58,7 @@ public final class StatisticsSampler: Sendable {
     private let questions: @Sendable (Int) -> [Question]
     private let isUp: @Sendable () -> Bool
     private let publish: @Sendable (Sample) -> Void
+    private let readAt = Mutex<Instant?>(nil)
 
     /// - Parameters:
     ///   - questions: for a major version of Postgres.
@@ -72,6 +78,15 @@ public final class StatisticsSampler: Sendable {
     /// Starts the thread, which ends with the process; called once.
     public func start() throws(SystemError) {
         try Thread.start(name: "pg-statistics") { [self] in run() }.detach()
+    }
+
+    /// Somebody reads all the answers. From any thread.
+    public func noteReader() { readAt.withLock { $0 = BootClock.now() } }
+
+    private func rest(after answer: Answer, to question: Question) -> Duration {
+        let least = question.isCostly ? answer.took * Self.restsForEach : .zero
+        let isRead = readAt.withLock { $0.map { $0.elapsed < Self.idleTime } ?? false }
+        return isRead ? least : max(least, min(answer.took * Self.idleRestsForEach, Self.idleTime))
     }
 
     private func run() {
@@ -110,16 +125,15 @@ public final class StatisticsSampler: Sendable {
         let session = try instance.session(keptIn: &memory.session, Self.settings, until: deadline)
         var answers: [Answer] = []
         for question in questions(session.version.major) {
-            if let kept = memory.answers[question.statement], !kept.until.isPast {
+            if let kept = memory.answers[question.statement],
+                kept.at.elapsed < rest(after: kept.answer, to: question)
+            {
                 answers.append(kept.answer)
                 continue
             }
             let answer = try ask(question, session, &memory.warning)
-            if question.isCostly {
-                memory.answers[question.statement] = (
-                    answer, BootClock.now() + answer.took * Self.restsForEach
-                )
-            }
+            let mayStandIn = question.isCostly || answer.rows.count > Self.manyRows
+            memory.answers[question.statement] = mayStandIn ? (answer, BootClock.now()) : nil
             answers.append(answer)
         }
         return answers

@@ -8,10 +8,16 @@ import Supervision
 /// last sample.
 final class Sampling: Sendable {
     private let sampler: StatisticsSampler
-    /// The last statistics of Postgres; nil while it can't be queried.
-    let statistics: Published<PostgresStatistics?>
+    private let published: Published<PostgresStatistics?>
     /// When Postgres last counted a checksum failure, as it prints that.
     let lastChecksumFailure = Published<String?>(nil)
+
+    /// The last statistics of Postgres; nil while it can't be queried.
+    var statistics: PostgresStatistics? {
+        var last = published.value
+        last?.onScrape = { [sampler] in sampler.noteReader() }
+        return last
+    }
 
     /// - Parameter tell: called on the sampler's thread with each sample.
     init(
@@ -19,7 +25,7 @@ final class Sampling: Sendable {
         tell: @escaping @Sendable (CheckSample) -> Void
     ) {
         let published = Published<PostgresStatistics?>(nil)
-        statistics = published
+        self.published = published
         let isData = configuration.nodeKind == .data
         let directory = isData ? configuration.dataDirectory : configuration.stateDirectory
         let server = "\(configuration.nodeAddress):\(configuration.postgresPort)"
@@ -41,7 +47,8 @@ final class Sampling: Sendable {
             case .failed(let why): sample.postgres = [CheckLine("connections", why, isPassing: false)]
             case .answers(var answers):
                 lastChecksumFailure.value = answers.removeLast().rows.first?[0]
-                newest = PostgresStatistics(answers.map { ($0.rows, $0.took) }, server: server, at: now)
+                newest = PostgresStatistics(
+                    answers.map { ($0.rows, $0.took) }, server: server, after: published.value, at: now)
                 sample.postgres = newest.map { [$0.connections] } ?? []
             }
             published.value = newest

@@ -20,9 +20,9 @@ extension Service {
                 log: { [places = agent.places] question, answer in
                     places.ask(question.target, by: question.deadline, answer)
                 },
-                report: { [published = agent.publisher.published, statistics = agent.sampling.statistics] in
+                report: { [published = agent.publisher.published, sampling = agent.sampling] in
                     var report = published.value
-                    report.statistics = statistics.value
+                    report.statistics = sampling.statistics
                     return report
                 })
         } catch {

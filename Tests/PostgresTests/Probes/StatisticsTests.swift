@@ -29,6 +29,7 @@ import Testing
                 let questions: [StatisticsSampler.Question] = [
                     .init("select clock_timestamp() from pg_sleep(0.5)", isCostly: true),
                     .init("select clock_timestamp()"),
+                    .init("select clock_timestamp() from pg_sleep(0.1), generate_series(1, 500)"),
                 ]
                 let sampler = StatisticsSampler(
                     instance: a.postgres, questions: { _ in questions },
@@ -37,6 +38,10 @@ import Testing
                 let (first, second) = (try sampler.ask(&memory), try sampler.ask(&memory))
                 #expect(first[0].rows.count == 1 && first[0].rows == second[0].rows)
                 #expect(first[1].rows != second[1].rows)
+                #expect(first[2].rows.count == 500 && first[2].rows == second[2].rows)
+                sampler.noteReader()
+                let third = try sampler.ask(&memory)
+                #expect(third[0].rows == first[0].rows && third[2].rows != first[2].rows)
             }
         }
     }
