@@ -11,13 +11,20 @@ struct DefaultSettings {
     /// Holds the `wal_sender_timeout` that this member's walreceiver asks for.
     private static let streamKey = "matriarch.stream_timeout"
 
+    /// Is in the agent's file while `KeptSettings` have the slots' limit, as `adopt` of release 0.4 wrote it.
+    /// That one wins over postgresql.conf.
+    private static let keptKey = "matriarch.kept_slot_limit"
+    private static let slotLimitKey = "max_slot_wal_keep_size"
+
     /// Whether the operator has set or removed one of these since the agent wrote its file.
     static let hasDrifted = """
         with filed as (
             select lower(name) as name, error, sourcefile like '%/\(ManagedSettings.fileName)' as ours
             from pg_file_settings where sourcefile not like '%/postgresql.auto.conf')
         select not exists (select from filed where name is null and error is not null) and exists (
-            select from unnest(array['max_slot_wal_keep_size', 'recovery_init_sync_method',
+            select from unnest(array['recovery_init_sync_method',
+                                     (select '\(slotLimitKey)' from filed where name = '\(keptKey)'
+                                      having count(*) = 0),
                                      case when pg_is_in_recovery() then 'wal_receiver_timeout' end]) wanted
             left join filed on name = wanted where wanted is not null
             group by wanted having count(distinct ours) <> 1)
@@ -31,22 +38,22 @@ struct DefaultSettings {
     /// On a primary `wal_receiver_timeout` is that of the users' subscriptions.
     func all(lease: Duration, isPrimary: Bool, isDiskFull: Bool = false) throws -> [(String, String)] {
         [
-            ("max_slot_wal_keep_size", "\(try slotLimitMegabytes(isDiskFull: isDiskFull))MB"),
+            (Self.slotLimitKey, "\(try slotLimitMegabytes(isDiskFull: isDiskFull))MB"),
             ("recovery_init_sync_method", "syncfs"),
         ] + (isPrimary ? [] : [("wal_receiver_timeout", Self.timeout(lease: lease))])
     }
 
     /// What the agent's file is to hold. ALTER SYSTEM wins over that file by itself.
     func unset(under configuration: ManagedConfiguration) throws -> [(String, String)] {
-        let kept = try KeptSettings(of: instance).values
+        let kept = try KeptSettings(of: instance).values.filter { $0.key == Self.slotLimitKey }
         let filed = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         func shared(_ name: String) -> String? { configuration.settings.first { $0.name == name }?.value }
         let asked = shared("wal_receiver_timeout")?.filter { $0.isLetter || $0.isNumber || $0 == "." }
         let values = try all(
             lease: configuration.lease, isPrimary: configuration.isPrimary,
             isDiskFull: configuration.isReadOnly)
-        let unset = values.filter { filed[$0.0] == nil && shared($0.0) == nil }
-        return unset.map { ($0.0, kept[$0.0] ?? $0.1) }
+        let unset = values.filter { (filed[$0.0] == nil || kept[$0.0] != nil) && shared($0.0) == nil }
+        return unset.map { ($0.0, kept[$0.0] ?? $0.1) } + (kept.isEmpty ? [] : [(Self.keptKey, "on")])
             + [(Self.streamKey, asked ?? Self.timeout(lease: configuration.lease))]
     }
 
