@@ -111,17 +111,24 @@ extension Node {
     private func successor(
         among able: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> (member: MemberID, position: Position)? {
-        guard let first = freshest(able, document), !isPaused, merit(of: first.member) < .best,
+        guard let first = freshest(able, document), !isPaused,
             !document.isUnopenedTip(first.position, of: first.member)
         else { return freshest(able, document) }
         let canFetch = isPulling || !promotion.pulled.contains(first.member)
-        // The target of a switchover was chosen with its readiness known.
-        if document.switchover?.target == first.member, !hasMuchToReplay(first.member) { return first }
-        let better = able.filter { member, position in
-            if merit(of: member) <= merit(of: first.member) || wasAskedInVain(member) { return false }
+        let near = able.filter { _, position in
             let lack = position.lsn.behind(first.position.lsn)
             return position == first.position || (canFetch && lack <= document.maximumLagOnFailover)
         }
+        // The target of a switchover was chosen with its readiness known. Only the target itself insists on
+        // fetching what it lacks, since one of release 0.4 would pass the term back.
+        if let target = near.first(where: { $0.0 == document.switchover?.target }),
+            target.0 == first.member || target.0 == me,
+            !hasMuchToReplay(target.0) || replayTime(of: target.0) <= raft.timings.lease
+        {
+            return target
+        }
+        guard merit(of: first.member) < .best else { return first }
+        let better = near.filter { merit(of: $0.0) > merit(of: first.member) && !wasAskedInVain($0.0) }
         let highest = better.map { merit(of: $0.0) }.max()
         return freshest(better.filter { merit(of: $0.0) == highest }, document) ?? first
     }
