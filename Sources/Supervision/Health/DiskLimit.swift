@@ -17,20 +17,19 @@ extension Rule {
         name: "make-room",
         why: "A disk is filling: the agent frees what it can do without, and finds what grows.",
         applies: { node in
-            node.space.isRoundDue(at: node.now) && node.jobs.checkpoint == nil
+            node.space.isRoundDue(endsWriters: node.endsWriters, at: node.now) && node.jobs.checkpoint == nil
                 && (node.isOpen || node.isStreaming || node.isStandbyOutOfRoom)
                 && node.document?.switchover == nil
         },
         action: { node in
             let applied = node.postgres.applied
-            let isBarred = applied?.isReadOnly == true && node.isOpen
             return .order(
                 .makeRoom(
                     RoomPlan(
                         path: node.health.report?.disk?.path ?? "",
                         isDataValid: node.store.data.state == .valid,
                         checkpoints: node.forcesCheckpointForRoom,
-                        onlyWriter: isBarred ? applied?.credentials.operatorRole : nil)))
+                        onlyWriter: node.endsWriters ? applied?.credentials.operatorRole : nil)))
         })
 
     static let limitWrites = Rule(
@@ -64,6 +63,8 @@ private struct Fullness {
 }
 
 extension Node {
+    fileprivate var endsWriters: Bool { postgres.applied?.isReadOnly == true && isOpen }
+
     /// Writes are let in again so many points below the limit.
     private static let writableMargin = 5
     /// A standby's disk counts while another member's is this near the limit. Otherwise the standby has a

@@ -67,7 +67,7 @@ struct DiskSpace: Sendable {
     /// What the last round has found; empty when it failed, and nil before the first.
     private(set) var survey: String?
     var full = FullStandby()
-    private var nextRound: Instant?
+    private var lastRound: (end: Instant, took: Duration)?
     private var lastCheckpoint: Instant?
     private var samples: (older: Sample, newer: Sample, last: Sample)?
 
@@ -87,18 +87,18 @@ struct DiskSpace: Sendable {
         let margin = margin ?? .max
         isFilling = margin <= 10 || isFilling && margin < 15
         isSaving = isFilling || isSaving && margin < 25
-        if !isFilling { (survey, nextRound, lastCheckpoint) = (nil, nil, nil) }
+        if !isFilling { (survey, lastRound, lastCheckpoint) = (nil, nil, nil) }
     }
 
     mutating func roundEnded(_ plan: RoomPlan, finding: String?, begun: Instant, at now: Instant) {
-        // A round walks all files twice. One that ends writers can't wait.
-        let rest = plan.onlyWriter == nil ? (now - begun) * 4 : .zero
-        (survey, nextRound) = (finding ?? "", now + max(Self.roundInterval, rest))
+        (survey, lastRound) = (finding ?? "", (now, now - begun))
         if plan.checkpoints { lastCheckpoint = now }
     }
 
-    func isRoundDue(at now: Instant) -> Bool {
-        isFilling && nextRound.map { now >= $0 } ?? true
+    /// A round walks all files twice, so a long rest follows a long one, unless writers are to be ended.
+    func isRoundDue(endsWriters: @autoclosure () -> Bool, at now: Instant) -> Bool {
+        guard isFilling, let (end, took) = lastRound else { return isFilling }
+        return now - end >= max(Self.roundInterval, endsWriters() ? .zero : took * 4)
     }
 
     func isCheckpointDue(at now: Instant) -> Bool {
