@@ -110,6 +110,11 @@ import Testing
             return report
         }
         var story = FailoverStory(before: status(3, "pg1"), target: "pg2", requested: Version.none)
+        for (index, awaited) in [(0, "pg1"), (2, nil)] {
+            var slow = status(4, "pg2")
+            slow.members[index].isProgressing = true
+            #expect(story.progressing(in: slow)?.name == awaited)
+        }
         #expect(story.see(status(4, "pg2")).last == "Failover complete" && story.isComplete)
     }
 }

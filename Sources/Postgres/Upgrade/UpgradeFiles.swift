@@ -113,10 +113,11 @@ struct UpgradeFiles {
         try Self.run("/bin/sync", ["--file-system"] + paths)
     }
 
+    /// Has no timeout: the alarm `work-stalled` tells of a program that hangs.
     static func run(_ program: String, _ arguments: [String]) throws {
         let environment = ["PATH": "/usr/bin:/bin", "LC_ALL": "C"]
         let (exit, _, error) = try ChildProcess.run(
-            program, arguments, environment: environment, until: .after(.seconds(3600)))
+            program, arguments, environment: environment, until: .never)
         guard exit.isSuccess else {
             throw PostgresError.refused(program, "\(exit): \(PostgresInstance.errorLines(error))")
         }

@@ -131,12 +131,12 @@ struct FailoverCommand: Subcommand {
         let began = BootClock.now()
         var reminder = WaitReminder(timeout: timeout.wholeSeconds)
         var (poller, lastReason) = (StatusPoller(conversation), String?.none)
-        func progresses(_ report: StatusReport) -> Bool { report.progressing() != nil }
+        func progresses(_ report: StatusReport) -> Bool { begun.progressing(in: report) != nil }
         let outcome = poller.wait(timeout, every: Self.pollInterval, progresses: progresses) {
             report -> (ExitCode, StatusReport?)? in
             if let report {
                 story.see(report).forEach(conversation.tell)
-                let work = report.progressing().flatMap { member in
+                let work = story.progressing(in: report).flatMap { member in
                     member.reason.map { "\(member.name): \($0)" }
                 }
                 lastReason = report.blockage?.reason ?? work ?? report.reason

@@ -9,6 +9,12 @@ protocol SwitchoverStory {
     mutating func see(_ report: StatusReport) -> [String]
     /// Whether the switchover has ended without its target becoming primary.
     func wasAbandoned(_ report: StatusReport) -> Bool
+    /// The member whose slow work the story waits for, if any.
+    func progressing(in report: StatusReport) -> StatusReport.Line?
+}
+
+extension SwitchoverStory {
+    func progressing(in report: StatusReport) -> StatusReport.Line? { report.progressing() }
 }
 
 /// Reports a switchover in the steps that people know from `fly postgres failover` and repmgr.
@@ -58,6 +64,11 @@ struct FailoverStory: SwitchoverStory {
         if let region { return report.isLed(outside: region) }
         return stage == .stopping && report.switchoverTo == nil && report.primary == old
             && report.term == before.term
+    }
+
+    /// The old primary may need crash recovery and a rewind, and a sibling its replay.
+    func progressing(in report: StatusReport) -> StatusReport.Line? {
+        report.progressing() ?? report.members.first { $0.isProgressing == true && awaited.contains($0.name) }
     }
 
     /// The member that accepts writes in place of the old primary.
