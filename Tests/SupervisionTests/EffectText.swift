@@ -82,9 +82,10 @@ enum EffectText {
         switch order {
         case .initialize(let attempt, _): "initialize for attempt \(attempt)"
         case .startStandby, .startPrimary: order.name
-        case .stop(let bound, let drain, let dispensable, _):
+        case .stop(let bound, let drain, let dispensable, let successor, _):
             "stop within \(bound.milliseconds) ms"
                 + (drain > .zero ? ", draining for \(drain.milliseconds) ms" : "")
+                + (successor.map { ", flushing to \($0)" } ?? "")
                 + (dispensable.isEmpty ? "" : ", leaving behind \(dispensable.joined(separator: ","))")
         case .freeze: order.name
         case .checkpoint(_, let warming): order.name + (warming.map { ", warming \($0.member)" } ?? "")

@@ -75,7 +75,7 @@ final class OrderLane {
         case .initialize(let attempt, _): initialize(attempt, done)
         case .startStandby(let configuration): startStandby(configuration, done)
         case .startPrimary(let configuration): startPrimary(configuration, job, done)
-        case .stop(let bound, let drain, let dispensable, let isPatient):
+        case .stop(let bound, let drain, let dispensable, _, let isPatient):
             after(drain == .zero ? .zero : time(1, upTo: drain.milliseconds)) { [self] in
                 let checkpoint = isPatient ? postgres.bulk?.checkpointTime : nil
                 stop(bound + (checkpoint ?? .zero), leavingBehind: dispensable, done)

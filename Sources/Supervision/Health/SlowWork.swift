@@ -10,7 +10,7 @@ extension Node {
         if jobs.foreground == nil, jobs.upgrade == nil { return [] }
         return [jobs.foreground, jobs.upgrade].compactMap { $0 }.filter { job in
             switch job.order {
-            case .clone, .rewind, .fetchWAL, .upgrade, .stop(_, _, _, isPatient: true): !job.isWaiting
+            case .clone, .rewind, .fetchWAL, .upgrade, .stop(_, _, _, _, isPatient: true): !job.isWaiting
             default: false
             }
         }

@@ -15,9 +15,11 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     /// Fast stop through the guard, which kills Postgres after `bound`. Ends with proof of death. Before the
     /// stop, open sessions may finish their work for as long as `draining` says. Standbys with an application
     /// name in `leavingBehind` are not waited for, and may lack the end of the WAL. A patient stop counts
-    /// `bound` only from the last progress of the shutdown checkpoint.
+    /// `bound` only from the last progress of the shutdown checkpoint. Where that will be cut short, the
+    /// standby `flushingTo` first gets all commits.
     case stop(
-        bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [], isPatient: Bool = false)
+        bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [], flushingTo: String? = nil,
+        isPatient: Bool = false)
     /// Close the gate, end the walreceiver, and wait until the position is settled.
     case freeze
     /// Open the gate towards this upstream (also from another one, without a restart).

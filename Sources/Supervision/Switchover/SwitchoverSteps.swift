@@ -79,7 +79,11 @@ extension Rule {
         applies: { $0.switchover.run?.isStopped == false && $0.isAlive },
         action: { node in
             let (drain, left) = (node.settings.drainTimeout, node.standbysLeftBehind)
-            return .order(.stop(bound: node.switchoverStopTimeout, draining: drain, leavingBehind: left))
+            let successor = node.successorOfCutShutdown?.synchronousName
+            return .order(
+                .stop(
+                    bound: node.switchoverStopTimeout, draining: drain, leavingBehind: left,
+                    flushingTo: successor))
         })
 
     static let switchoverKill = Rule(
@@ -127,8 +131,9 @@ extension Node {
     /// Holds new clients from now on, and tells the other nodes with a heartbeat.
     mutating func closeClients() {
         let drains = settings.drainTimeout > .zero
-        switchover.closeClients(
-            drainingUntil: drains ? now + settings.drainTimeout + switchoverStopTimeout : nil, at: now)
+        // The proxies cut sessions at that time, and hundreds of backends need seconds to tell their clients.
+        let end = now + settings.drainTimeout + max(switchoverStopTimeout, Node.usualStopTimeout)
+        switchover.closeClients(drainingUntil: drains ? end : nil, at: now)
         drive(.beat)
     }
 
@@ -141,11 +146,19 @@ extension Node {
     /// the wait is the full stop timeout, because unsent WAL may exist nowhere else.
     var switchoverStopTimeout: Duration {
         guard let document, document.durability.isQuorum else { return settings.stopTimeout }
-        guard let run = switchover.run, run.expectsSlowShutdown else { return .seconds(5) }
-        // That is enough to end the sessions and to send the last WAL.
+        guard let run = switchover.run, run.expectsSlowShutdown else { return Node.usualStopTimeout }
+        // That is enough to send the last WAL, which often spares this member a rewind.
         if isDispensable(for: run.target) { return .milliseconds(500) }
         // The successor would wait for this member's crash recovery, which takes longer than its shutdown.
-        return document.leastAcknowledgements > 0 ? settings.stopTimeout : .seconds(5)
+        return document.leastAcknowledgements > 0 ? settings.stopTimeout : Node.usualStopTimeout
+    }
+
+    /// The target, if the shutdown checkpoint is expected to outlast `switchoverStopTimeout`.
+    fileprivate var successorOfCutShutdown: Member? {
+        guard let run = switchover.run, run.expectsSlowShutdown, document?.durability.isQuorum == true else {
+            return nil
+        }
+        return document?.member(run.target)
     }
 
     /// The standbys that a stop does not wait for when clients are to write again after it.
@@ -153,6 +166,7 @@ extension Node {
         document?.standbysLeftBehind(successor: switchover.run?.target) ?? []
     }
 
+    private static let usualStopTimeout = Duration.seconds(5)
     private static let reconnectTime = Duration.seconds(5)
     /// So much WAL after the last checkpoint stands for more changed pages than a disk writes in a moment.
     private static let staleBytes: UInt64 = 128 << 20

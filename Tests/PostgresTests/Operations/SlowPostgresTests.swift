@@ -68,6 +68,40 @@ import Testing
         #expect(try a.sql("select count(*) from t") == "1", "a transaction from before the drain was cut")
     }
 
+    @Test(.requiresPostgres) func aShutdownThatIsCutShortLosesNoAsynchronousCommit() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.cutShort() } }
+    }
+
+    private static func cutShort() throws {
+        let (a, b) = try Instance.withStandby()
+        try a.sql("create table t ()")
+        for kind in ["walwriter", "checkpointer"] {
+            let pid = try a.sql("select pid from pg_stat_activity where backend_type = '\(kind)'")
+            kill(try #require(pid.flatMap { Int32($0) }), SIGSTOP)
+        }
+        let receiver = try #require(try Postmaster.find(b.postgres)?.walReceivers().first)
+        let client = try a.open(["application_name": "app", "options": "-c synchronous_commit=off"])
+        kill(receiver.pid, SIGSTOP)
+        let insert = "insert into t select from pg_logical_emit_message(true, 'test', repeat('x', 40000000))"
+        _ = try client.query(insert, until: .after(.seconds(60)))
+        kill(receiver.pid, SIGCONT)
+        try a.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
+        _ = try waitFor("the standby has it") { (try? b.sql("select count(*) from t")) == "1" ? true : nil }
+    }
+
+    @Test(.requiresPostgres) func aCloneReservesRoomForTheWALThatFilledTheLastOne() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = (try Instance("a"), try Instance("b"))
+                try a.found()
+                let order = try b.cloneOrder(from: a)
+                b.verified.note(cloneWAL: 1 << 50)
+                #expect("\(b.attempt(order).result)".contains("the clone needs"))
+                try b.perform(order)
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func aHungReaderWithoutATimeoutHoldsNoStopUp() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

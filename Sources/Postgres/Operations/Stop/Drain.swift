@@ -11,6 +11,11 @@ struct Drain {
     /// So many busy clients are never all caught, while those that were wait. They all go on until the
     /// transactions that were found open have ended.
     private static let crowd = 100
+    /// A backend that was told to end may still reach its commit.
+    private static let mayCommit =
+        "state = 'active' and backend_xid is not null and wait_event is distinct from 'SyncRep'"
+    /// For each step of the flush, without progress.
+    private static let flushTimeout = Duration.seconds(2)
     private static let isCaught =
         "state = 'idle' and (select count(xact_start) < \(crowd) from client)"
 
@@ -22,7 +27,6 @@ struct Drain {
         let end = Deadline.after(limit)
         // Of a crowd: the transactions that are still waited for.
         var awaited: Set<Substring>?
-        defer { flush(endingAll: awaited != nil) }
         // The sessions that no proxy keeps get the last of the time, whatever the others do.
         context.sessionMover?.hold(until: .after(limit - min(limit / 5, Self.quickTime)))
         defer { context.sessionMover?.seal() }
@@ -48,32 +52,57 @@ struct Drain {
         }
     }
 
-    /// Commits with `synchronous_commit = off` reach the standbys even if the shutdown is cut short.
-    private func flush(endingAll: Bool) {
-        let end = Deadline.after(.seconds(1))
+    /// Commits with `synchronous_commit = off` or `local` outlast a shutdown that is cut short.
+    ///
+    /// - Parameter successor: the standby that must have them all, for which all sessions are ended first.
+    func flush(to successor: String?) {
         do {
-            if endingAll { _ = try clientsLeft(ending: "true", until: end) }
-            _ = try context.statusQuery.connected(until: end).query(SyncCommit.emptyRecord, until: end)
+            if successor != nil { try endCommits() }
+            let end = Deadline.after(Self.flushTimeout)
+            let session = try context.statusQuery.connected(until: end)
+            guard let successor else { return _ = try session.query(SyncCommit.emptyRecord, until: end) }
+            if try !StandbyFlush(standby: successor, timeout: Self.flushTimeout).wait(on: session) {
+                context.note(
+                    "the next primary has not confirmed the last WAL: asynchronous commits may be lost")
+            }
         } catch {
             Log.warning("the WAL can't be flushed before the shutdown", [("error", "\(error)")])
         }
     }
 
+    private func endCommits() throws(PostgresError) {
+        func committers() throws(PostgresError) -> [Substring] {
+            try clientsLeft(ending: "true", naming: Self.mayCommit, until: .after(Self.flushTimeout)).open
+        }
+        // A session that was idle for long may have been ended, so this opens another.
+        _ = context.statusQuery.look()
+        // The first answer is older than its signals.
+        _ = try committers()
+        var awaited = Set(try committers())
+        _ = try Wait.run(Self.flushTimeout, every: Self.interval) { wait throws(PostgresError) -> Bool? in
+            if !awaited.isEmpty { awaited.formIntersection(try committers()) }
+            wait.progress(to: awaited.count)
+            return awaited.isEmpty ? true : nil
+        }
+    }
+
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
     ///
-    /// - Returns: how many there are, and a name for each open transaction.
-    private func clientsLeft(ending condition: String, until end: Deadline) throws(PostgresError) -> (
-        count: Int, open: [Substring]
-    ) {
+    /// - Returns: how many there are, and a name for each open transaction that is `naming`.
+    private func clientsLeft(ending condition: String, naming: String = "true", until end: Deadline)
+        throws(PostgresError) -> (
+            count: Int, open: [Substring]
+        )
+    {
         let mark = context.sessionMover?.listenerMark.replacing(scalar: "'", with: "''")
         let question = """
             with client as (
-                select pid, state, xact_start from pg_stat_get_activity(null)
+                select pid, state, xact_start, backend_xid, wait_event from pg_stat_get_activity(null)
                 where backend_type = 'client backend'
                     and application_name <> '\(PostgresInstance.applicationName)'
                     and application_name not like 'pgBackRest [%'
                     \(mark.map { "and query <> '\($0)'" } ?? ""))
-            select count(*), string_agg(pid || ' ' || xact_start, ','),
+            select count(*), string_agg(pid || ' ' || xact_start, ',') filter (where \(naming)),
                 count(case when \(condition) then pg_terminate_backend(pid) end)
             from client
             """

@@ -13,7 +13,7 @@ struct PrepareStop {
     private static let progressInterval = Duration.seconds(1)
     /// Resending this much of a segment takes no noticeable time.
     private static let negligibleBytes = 1 << 20
-    /// A successor that takes longer gets the rest while Postgres stops.
+    /// A successor that stands still for longer gets the rest while Postgres stops.
     private static let successorTimeout = Duration.seconds(5)
     /// Clients' commits wait behind each piece of filling, so the pieces are small.
     private static let pieceBytes = 1 << 20
@@ -44,7 +44,7 @@ struct PrepareStop {
         if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
             || isFilled
         {
-            try awaitFlush(by: successor, session, in: context)
+            try StandbyFlush(standby: successor, timeout: Self.successorTimeout).wait(on: session)
         }
         return rounds.shortest
     }
@@ -100,16 +100,5 @@ struct PrepareStop {
         }
         _ = try session.query("rollback", until: context.deadline)
         return least < .max
-    }
-
-    private func awaitFlush(by successor: String, _ session: Connection, in context: OperationContext) throws
-    {
-        // This record flushes all before it. After a switch it makes every member create the new segment now.
-        _ = try session.query(SyncCommit.emptyRecord, until: context.deadline)
-        let values = [successor, "\(try SyncCommit(context: context).flushed(session))"]
-        let holder = "select pid from pg_stat_replication where application_name = $1 and flush_lsn >= $2"
-        try Deadline.poll(for: Self.successorTimeout, every: .milliseconds(5)) {
-            try session.query(holder, values, until: context.deadline).value != nil
-        }
     }
 }
