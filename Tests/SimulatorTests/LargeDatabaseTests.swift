@@ -140,6 +140,31 @@ struct LargeDatabaseTests {
         expectWhole(scene.cluster, within: .seconds(200))
     }
 
+    /// Planned work could leave clients alone in each of these worlds.
+    @Test(arguments: 1...12 as ClosedRange<UInt64>)
+    func maintenanceEndsInADrawnWorldAndCostsLessThanALostMachine(_ seed: UInt64) throws {
+        var scene = try Scene(seed: seed, mode: seed.isMultiple(of: 3) ? .quorumStrict : .quorum)
+        let (cluster, target, other) = (scene.cluster, scene.standbys[0], scene.standbys[1])
+        for member in scene.standbys + [scene.primary] {
+            var bulk = Bulk()
+            (bulk.checkpointTime, bulk.dirtying) = (scene.draw(0, 5, 90), scene.random.chance(0.5) ? 0.2 : 2)
+            (bulk.redoTime, bulk.cloneTime) = (scene.draw(0, 20, 120), scene.draw(0, 120))
+            bulk.retention = 256 << 20
+            scene.postgres(member).bulk = bulk
+        }
+        scene.load(taking: [scene.draw(1, 25), scene.draw(1, 120)])
+        let life = scene.postgres(other).postmaster.life
+        cluster.ask(
+            scene.random.chance(0.5) ? .restartPostgres(other) : .reinitialize(other), of: scene.primary)
+        #expect(
+            cluster.run(within: .seconds(300)) { _ in scene.postgres(other).postmaster.life != life } != nil)
+        expectWhole(cluster, within: .seconds(600))
+        cluster.switchover(to: target, at: scene.primary)
+        #expect(cluster.run(within: .seconds(400)) { $0.primary == target } != nil)
+        expectWhole(cluster, within: .seconds(600))
+        scene.expectDowntime(atMost: Scene.lease)
+    }
+
     @Test func aSwitchoverIsAbortedDuringItsCheckpointAndBegunAgain() throws {
         let scene = try Scene(seed: 1)
         scene.postgres(scene.primary).bulk?.checkpointTime = .seconds(600)

@@ -37,6 +37,8 @@ struct LargeBench {
     private func measure(_ product: Product) throws -> [(name: String, time: Duration?)] {
         var settings = PatroniCluster.Settings.safest
         settings.parameters = Self.parameters
+        // Without it a former primary lacks WAL for good.
+        settings.parameters["wal_keep_size"] = "4GB"
         let cluster: any LargeContestant =
             try product.key == "matriarch"
             ? ClusterContestant(parameters: Self.parameters) : Product.startPatroni(settings)

@@ -83,6 +83,8 @@ extension RealPostgres {
                 let old = try cluster.primary()
                 let target = cluster.others(than: old)[0]
                 let checkpointer = try halt("checkpointer", on: old)
+                #expect(
+                    try old.command("switchover", "--dry-run", "--json").output.contains("downtime_seconds"))
                 try old.order("switchover", "--to", target.name, "--no-wait")
                 try cluster.until("the status tells of the checkpoint", within: Arena.timeout) {
                     let told = try target.view().member(old.name)?.reason?.firstMatch(

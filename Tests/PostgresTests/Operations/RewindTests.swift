@@ -100,6 +100,29 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func aSourceThatRestartsAfterTheCopyCostsNoClone() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let split = try Split()
+                // The rewind tells its progress on this thread.
+                nonisolated(unsafe) let b = split.b
+                let steps = Mutex([
+                    ("left to fetch", PostgresOrder.stop(bound: .seconds(30))),
+                    ("is asked again", .startPrimary(b.configuration(asPrimary: true, timeline: 3))),
+                ])
+                let context = split.a.context(Cancellation()) { message in
+                    guard case .progress(let text) = message, let next = steps.withLock({ $0.first }),
+                        text.contains(next.0)
+                    else { return }
+                    #expect(b.attempt(steps.withLock { $0.removeFirst().1 }).result == .done)
+                }
+                #expect(context.outcome(of: .rewind(split.plan)).result == .done)
+                #expect(steps.withLock { $0.isEmpty })
+                try split.expectFollowing()
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func aRewindFetchesWALWhileItCopies() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

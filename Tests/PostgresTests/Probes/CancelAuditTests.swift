@@ -52,6 +52,23 @@ private func auditSessions() throws {
         try a.sql("select count(*) from pg_locks where not granted") == "2" ? true : nil
     }
     #expect(try audit {} == CancelAudit.Finding(running: [writer.port]))
+    try markTogether(a)
+}
+
+/// A mark that is being read may be older than a later question, so that one waits for the next.
+private func markTogether(_ a: Instance) throws {
+    let loop = try EventLoop()
+    let audit = CancelAudit(finder: try ClientFinder(instance: a.postgres, loop: loop))
+    var marks: [UInt64] = []
+    for _ in 1...1000 {
+        audit.mark { mark, _ in
+            marks.append(mark)
+            if marks.count == 1000 { loop.stop() }
+        }
+    }
+    loop.after(.seconds(60)) { loop.stop() }
+    withExtendedLifetime(audit) { loop.run() }
+    #expect(marks.count == 1000 && Set(marks).count == 2 && marks[0] != marks[1])
 }
 
 /// A session over TCP, and its port as the server sees it.
