@@ -3,10 +3,12 @@
 - name: Wait until every member is ready
   ansible.builtin.shell: |
     until status=$(matriarch status --check --json); do
-      echo "$status" | grep -Eq '"progressing" ?: ?true' || { printf '%s\n' "$status"; exit 1; }
+      grep -Eq '"progressing" ?: ?true' <<<"$status" || { printf '%s\n' "$status"; exit 1; }
       sleep 2
     done
     printf '%s\n' "$status"
+  args:
+    executable: /bin/bash
   register: matriarch_status
   until: matriarch_status.rc == 0
   retries: "{{ matriarch_ready_retries }}"
