@@ -138,6 +138,7 @@ struct LargeDatabaseTests {
         #expect(scene.postgres(scene.primary).directory?.stoppedCleanly == (dirtying < 1))
         scene.expectDowntime(atMost: Scene.lease)
         expectWhole(scene.cluster, within: .seconds(200))
+        #expect(scene.cluster.lastCause == .switchover)
     }
 
     /// Planned work could leave clients alone in each of these worlds.

@@ -114,6 +114,9 @@ extension Node {
         if let target { failover.transferred(to: target, at: now) }
         if let target, isDispensable(for: target) { failover.releasedAsDispensable(raft.term, at: now) }
         record(.released, .notice, text)
+        if isDoomed, let killed = fence.killingSince {
+            switchover.stopBegan(at: killed - switchoverStopTimeout)
+        }
         switchover.releasing(raft.term, walEnd: postgres.report?.settled, at: now)
         drive(.release(to: target))
         switchover.released()

@@ -59,7 +59,8 @@ extension Node {
         if leadership.primary.diedAt != nil { return .postgresEnded }
         if view.lineage?.epoch != raft.term { return .returned }
         if let lineage = view.lineage, document?.isFirst(lineage) == true { return .founded }
-        if let final = switchover.final, final.term + 1 == raft.term { return .switchover }
+        // A shutdown that was cut short leaves no final position.
+        if [switchover.final?.term, switchover.closing?.term].contains(raft.term - 1) { return .switchover }
         return raft.releasedTerm + 1 == raft.term ? .givenUp : .leaderLost
     }
 

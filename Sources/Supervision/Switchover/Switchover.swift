@@ -85,6 +85,13 @@ struct Switchover: Sendable {
     }
 
     mutating func drained(in time: Duration) { run?.drainMilliseconds += time.milliseconds }
+
+    /// For a release that does not wait for the stop's order, which tells how long the drain took.
+    mutating func stopBegan(at time: Instant) {
+        guard let closedAt = run?.closedAt else { return }
+        run?.drainMilliseconds = max(0, (time - closedAt).milliseconds)
+    }
+
     mutating func postgresStopped() { advance(to: .stopped) }
     mutating func abandon(at now: Instant) { (run, abandonedAt) = (nil, now) }
 
