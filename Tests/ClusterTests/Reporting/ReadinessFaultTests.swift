@@ -194,6 +194,11 @@ extension RealPostgres {
                 try primary.command("status", standbys[1].name, "--check").status == 0
             }
             #expect(try standbys[1].value("select 1", at: standbys[1].entrance) == "1")
+
+            try FileManager.default.removeItem(atPath: standbys[1].postgresBin + "/postgres")
+            try cluster.until("a check that can't be made does not pass") {
+                try standbys[1].command("checks", "--now").output.contains("the programs are not proven")
+            }
         }
 
         @Test("A member is not ready while one of its databases takes no session")
