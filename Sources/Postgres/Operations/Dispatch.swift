@@ -30,10 +30,12 @@ extension OperationContext {
             try Initialize(attempt: attempt, credentials: credentials).run(in: self)
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
-        case .stop(let bound, let draining, let dispensable, let successor, let isPatient):
+        case .stop(var bound, let draining, let dispensable, let successor, let isPatient):
             let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
-            if draining > .zero || successor != nil { Drain(context: self).flush(to: successor) }
+            if draining > .zero || successor != nil {
+                bound = max(bound, Drain(context: self).flush(to: successor))
+            }
             found.drainTime = began.elapsed
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable, isPatient: isPatient)

@@ -16,6 +16,8 @@ struct Drain {
         "state = 'active' and backend_xid is not null and wait_event is distinct from 'SyncRep'"
     /// For each step of the flush, without progress.
     private static let flushTimeout = Duration.seconds(2)
+    /// For a shutdown that has to send the last commits itself.
+    private static let sendingTime = Duration.seconds(5)
     private static let isCaught =
         "state = 'idle' and (select count(xact_start) < \(crowd) from client)"
 
@@ -55,19 +57,24 @@ struct Drain {
     /// Commits with `synchronous_commit = off` or `local` outlast a shutdown that is cut short.
     ///
     /// - Parameter successor: the standby that must have them all, for which all sessions are ended first.
-    func flush(to successor: String?) {
+    /// - Returns: the least time that the shutdown must get.
+    func flush(to successor: String?) -> Duration {
         do {
             if successor != nil { try endCommits() }
             let end = Deadline.after(Self.flushTimeout)
             let session = try context.statusQuery.connected(until: end)
-            guard let successor else { return _ = try session.query(SyncCommit.emptyRecord, until: end) }
-            if try !StandbyFlush(standby: successor, timeout: Self.flushTimeout).wait(on: session) {
-                context.note(
-                    "the next primary has not confirmed the last WAL: asynchronous commits may be lost")
+            guard let successor else {
+                _ = try session.query(SyncCommit.emptyRecord, until: end)
+                return .zero
             }
+            if try StandbyFlush(standby: successor, timeout: Self.flushTimeout).wait(on: session) {
+                return .zero
+            }
+            context.note("the next primary has not confirmed the last WAL, so the shutdown gets more time")
         } catch {
             Log.warning("the WAL can't be flushed before the shutdown", [("error", "\(error)")])
         }
+        return successor == nil ? .zero : Self.sendingTime
     }
 
     private func endCommits() throws(PostgresError) {
@@ -88,7 +95,7 @@ struct Drain {
 
     /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
     ///
-    /// - Returns: how many there are, and a name for each open transaction that is `naming`.
+    /// - Returns: how many there are, and a name for each open transaction that meets `naming`.
     private func clientsLeft(ending condition: String, naming: String = "true", until end: Deadline)
         throws(PostgresError) -> (
             count: Int, open: [Substring]
