@@ -87,6 +87,43 @@ import Testing
         kill(receiver.pid, SIGCONT)
         try a.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
         _ = try waitFor("the standby has it") { (try? b.sql("select count(*) from t")) == "1" ? true : nil }
+
+        let alone = try Instance("c")
+        try alone.found()
+        let report = try alone.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
+        #expect(report.settled != nil, "it was killed although no standby has its commits")
+    }
+
+    @Test(.requiresPostgres) func aPromotionDoesNotWaitForRecycledSegments() async {
+        await #expect(processExitsWith: .success) { onRealPostgres { try Self.recycled() } }
+    }
+
+    private static func recycled() throws {
+        let (a, b) = try Instance.withStandby()
+        try a.write(1)
+        try b.catchUp(with: a)
+        try b.perform(.freeze)
+        let (end, size) = (try b.awaitSettled(), UInt64(16 << 20))
+        func make(_ distance: UInt64, isWritten: Bool = false) throws -> String {
+            let address = (end.lsn.bytes / size + distance) * size
+            let path = b.postgres.data(
+                "pg_wal/" + WALNames.segment(LSN(address), timeline: 1, segmentBytes: size))
+            try Files.replaceDurably(path, [0, isWritten ? address : size].withUnsafeBytes { Array($0) })
+            #expect(truncate(path, Int(size)) == 0)
+            return path
+        }
+        let (near, far) = (try (2...11).map { try make($0) }, try (12...20).map { try make($0) })
+        let written = try make(21, isWritten: true)
+        try RecycledSegments(wal: b.context.wal).discard(after: end)
+        #expect((near + [written]).allSatisfy(Files.exists) && !far.contains(where: Files.exists))
+
+        _ = try make(22)
+        try b.arm()
+        #expect(try b.promote(PromotionPlan(timeline: 2, skip: [])).switchLSN == end.lsn)
+        #expect(try b.sql("select max(value) from mark") == "1")
+        _ = try waitFor("the blocks are freed") {
+            try Files.readText("/proc/self/maps").contains("pg_wal") ? nil : true
+        }
     }
 
     @Test(.requiresPostgres) func aCloneReservesRoomForTheWALThatFilledTheLastOne() async {

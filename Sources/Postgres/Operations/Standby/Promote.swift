@@ -35,6 +35,9 @@ struct Promote {
         try RunningStandby(context: context).endClientSessions(session)
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
         try ClosedStandby(instance: context.instance).forget()
+        do { try RecycledSegments(wal: context.wal).discard(after: end) } catch {
+            Log.warning("Postgres must remove its recycled WAL segments itself", [("error", "\(error)")])
+        }
         _ = try session.query("select pg_promote(false)", until: .after(.seconds(5)))
         try awaitPromotion(session, from: end.lsn, doing, in: context)
         return try promoted(session, in: context)
