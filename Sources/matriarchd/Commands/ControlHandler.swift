@@ -282,6 +282,7 @@ final class ControlHandler: ControlServerDelegate {
             target: target, region: call.arguments[.region], dryRun: call.arguments[.dryRun] != nil,
             reason: "command")
         switching.insert(call.id)
+        let primary = node.openPrimary
         helpers.inquiries.unlogged { [self] warnings in
             let wish = SwitchoverWaits.Wish(command) { [self] answer in
                 switching.remove(call.id)
@@ -298,7 +299,7 @@ final class ControlHandler: ControlServerDelegate {
             wish.mayWait = call.arguments[.dryRun] == nil && call.arguments[.noWait] == nil
             wish.progress = { call.tell("INFO: " + $0) }
             wish.isWanted = { [self] in switching.contains(call.id) }
-            helpers.switchovers.submit(wish)
+            helpers.switchovers.submit(wish, about: primary)
         }
     }
 

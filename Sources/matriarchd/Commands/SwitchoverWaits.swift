@@ -49,10 +49,17 @@ final class SwitchoverWaits {
     /// Longer than the boot wait, which is a little more than a lease.
     private var timeout: Duration { max(Timings.switchoverTimeout, node.document?.lease ?? .zero) * 2 }
 
-    func submit(_ wish: Wish) {
-        wish.primary = node.openPrimary
+    /// - Parameter asked: the primary when the request came, if that was earlier.
+    func submit(_ wish: Wish, about asked: MemberID? = nil) {
+        wish.primary = asked ?? node.openPrimary
         wish.wasPrimaryOnRecord = node.document?.primaryMember == node.me
-        backups.lookForTimelines { [self] in attempt(wish) }
+        backups.lookForTimelines { [self] in
+            // Questions to a lost primary may outlast its failover.
+            if let former = wish.primary, let now = node.document?.primaryMember, now != former {
+                return giveUp(wish, "\(now) has taken over from \(former) meanwhile")
+            }
+            attempt(wish)
+        }
     }
 
     private func attempt(_ wish: Wish) {

@@ -53,6 +53,21 @@ extension RealPostgres {
             }
         }
 
+        /// The lease is shorter than the agent's wait for the lost primary's warnings.
+        @Test("A command that a failover overtakes does not switch over again", .tags(.slow))
+        func overtaken() throws {
+            let options = Cluster.Options(settings: ["lease_duration": "1s"])
+            let cluster = try Cluster(options, programs: Programs(directory: BuiltPrograms.directory))
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, _ in
+                let lost = try cluster.primary()
+                let asked = cluster.others(than: lost)[1]
+                try Arena.untilPromisesAreOver(cluster, lease: Arena.lease)
+                try lost.losePower()
+                _ = try expectSwitchover("failover", on: asked)
+                #expect(!cluster.nodes.contains { $0.log().contains("switching over") })
+            }
+        }
+
         @Test("Just after WAL switches")
         func afterWALSwitch() throws {
             try Arena.trial { cluster, trial in
