@@ -84,6 +84,8 @@ enum MetricsPage {
         Each agent answers Prometheus on `http://NODE:5500/metrics`, from memory: a scrape costs no connection
         to Postgres, and works while Postgres hangs. Postgres is asked every ten seconds; what it said last is
         left out once it is older than \(CheckSample.validity.components.seconds) seconds; `pg_up` is 0 then.
+        Database sizes are read less often where that is slow. In the first scrape after ten minutes without
+        one, they and the series of more than about 30 databases may be ten minutes old.
 
         <!-- not typed by a test: settings of Prometheus -->
         ```yaml
