@@ -139,8 +139,8 @@ public struct GuardEvent: Hashable, Sendable {
         case exited
         /// A kill is complete; nothing of Postgres is left.
         case killed
-        /// The guard has begun to kill Postgres: "deadline", "standby-signal-missing", "stop-bound" or
-        /// "watchdog".
+        /// The guard has begun to kill Postgres: "deadline", "standby-signal-missing", "stop-bound",
+        /// "watchdog" or "orphans".
         case fenced(reason: String)
     }
 

@@ -6,8 +6,8 @@ extension Rule {
         guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,
         promotionAbandoned, leaseEnding, disarmTheDead,
         // A primary that hangs, is slow to start or stop, or cannot write its state file, makes way.
-        hungFence, abandonRecovery, halfStopped, switchoverKill, doomedRelease, unprovenDeath,
-        unwrittenRelease, unwrittenHandover,
+        hungFence, abandonRecovery, abandonOrphans, halfStopped, switchoverKill, doomedRelease,
+        unprovenDeath, unwrittenRelease, unwrittenHandover,
         // The rules below must not disturb what is under way.
         callOffCopy, callOffUpgrade, orderRunning, recordOnItsWay, postgresUnknown,
         // An operator stops the node or restarts its Postgres.

@@ -36,6 +36,8 @@ struct postgres {
     /// 0 is the proof of death: no descendant of this process is left.
     pid_t pid;
     bool reaped, as_standby;
+    /// The agent was told that processes outlive the postmaster.
+    bool orphans_told;
     uint64_t start_ticks;
     /// standby.signal as it was at the start (-1: none), and the lock on the data directory.
     int signal_fd, lock_fd;

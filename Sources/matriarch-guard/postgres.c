@@ -16,6 +16,8 @@
 #include <unistd.h>
 
 #define DEEPEST_DESCENDANT 8
+/// The processes of a small Postgres are gone within this time.
+#define ORPHAN_TIME (100 * MILLISECOND)
 /// Fields of /proc/PID/stat, and the kernel's flag for a thread that has begun to exit.
 enum stat_field { STAT_FLAGS = 9, STAT_START_TICKS = 22 };
 #define PF_EXITING 0x4
@@ -309,6 +311,10 @@ void postgres_settle(struct guard *guard) {
     if (postgres->reaped && pid < 0 && errno == ECHILD) proven_dead(guard);
     // A postmaster that ended by itself may leave backends behind that go on committing.
     else if (postgres->reaped || postgres->ending == ENDING_KILL) kill_round(guard);
+    bool orphaned = postgres->pid != 0 && postgres->reaped && postgres->ending == ENDING_NONE;
+    if (!orphaned || postgres->orphans_told || boottime() < postgres->exited_at + ORPHAN_TIME) return;
+    postgres->orphans_told = true;
+    socket_event(guard, "fenced reason=orphans");
 }
 
 static char *survivors_text;

@@ -39,12 +39,14 @@ final class GuardSession {
     }
 
     func expectEvent(
-        _ kind: GuardEvent.Kind, sourceLocation: SourceLocation = #_sourceLocation
+        _ kind: GuardEvent.Kind, maybeAfter other: GuardEvent.Kind? = nil,
+        sourceLocation: SourceLocation = #_sourceLocation
     ) throws -> GuardState {
         let deadline = BootClock.now() + .seconds(30)
         if events.isEmpty, case .event(let event) = try client.receive(until: deadline) { events = [event] }
         let found = try #require(events.first, "no event, waited for \(kind)", sourceLocation: sourceLocation)
         events.removeFirst()
+        if found.kind == other { return try expectEvent(kind, sourceLocation: sourceLocation) }
         #expect(found.kind == kind, sourceLocation: sourceLocation)
         return found.state
     }

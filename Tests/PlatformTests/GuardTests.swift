@@ -219,7 +219,7 @@ import Testing
         let state = try node.run(client, primaryUntil: inSeconds(60))
         let busy = try node.startBusySessions(20)
         kill(try #require(state.postmaster), SIGKILL)
-        let ended = try client.expectEvent(.exited)
+        let ended = try client.expectEvent(.exited, maybeAfter: .fenced(reason: "orphans"))
         #expect(try node.processes.isEmpty)
         #expect(ended.postmaster == nil)
         #expect(ended.exit?.code == -SIGKILL)
@@ -340,6 +340,21 @@ import Testing
         try freezer.thaw()
         let end = try client.expectEvent(.killed)
         #expect(end.postmaster == nil && !end.isDoomed)
+    }
+
+    @Test(.requiresRoot, .enabled(if: Freezer.isAvailable, "needs the freezer cgroup"))
+    func processesThatOutliveThePostmasterAreReported() throws {
+        let node = try GuardedPostgres(standby: false)
+        let client = try node.client()
+        let postmaster = try #require(try node.run(client, primaryUntil: inSeconds(60)).postmaster)
+        let writer = try node.query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")
+        let freezer = try Freezer(try #require(Int32(writer)))
+        kill(postmaster, SIGKILL)
+        let state = try client.expectEvent(.fenced(reason: "orphans"))
+        #expect(state.postmaster != nil && state.exit?.code == -SIGKILL && state.epoch == 1)
+        #expect(try client.request(.kill, timeout: .seconds(20)).state.isDoomed)
+        try freezer.thaw()
+        _ = try client.expectEvent(.killed)
     }
 
     /// The first process of a PID namespace waits for the others within its exit, where signals are dropped.

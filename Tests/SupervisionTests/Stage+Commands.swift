@@ -142,7 +142,7 @@ extension Stage {
             epoch: try words.optional("armed"), deadline: now + validity,
             highestDisarmed: try words.optional("spent") ?? guardian?.highestDisarmed ?? 0,
             isPostgresAlive: command.has("alive"))
-        report.isDoomed = command.has("doomed")
+        (report.isDoomed, report.wasKilled) = (command.has("doomed"), command.has("killed"))
         guardian = report
         feed(.guardReported(report))
     }

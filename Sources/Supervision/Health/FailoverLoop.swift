@@ -32,6 +32,7 @@ extension Node {
     private var inheritableFault: PrimaryFault.Kind? {
         guard holdsPrimacy, !switchover.isRunning, requests.restart == nil else { return nil }
         if isAlive {
+            if fence.report?.wasKilled == true { return .signal }
             guard hang != nil, storageHang == nil else { return nil }
             return postgres.report?.isSuspended == true ? .signal : .hang
         }

@@ -12,7 +12,7 @@ public struct GuardReport: Hashable, Codable, Sendable {
     public var lastExit: String?
     /// The postmaster last ended by itself and with an error: it lost a process, or could not start.
     public var hasCrashed = false
-    /// The postmaster last ended by a signal that the guard did not send.
+    /// The postmaster last ended by a signal that the guard did not send. Its children may be left.
     public var wasKilled = false
     /// Postgres is alive, but every process of it has SIGKILL pending and never runs its own code again.
     public var isDoomed = false

@@ -73,6 +73,15 @@ extension Rule {
             return node.jobs.foreground == nil ? .kill(reason) : .cancelOrder(reason)
         })
 
+    static let abandonOrphans = Rule(
+        name: "abandon-orphans",
+        why: "Hundreds of backends outlive a killed postmaster for seconds, and no successor need wait.",
+        applies: { node in
+            node.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
+                && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
+        },
+        action: { _ in .kill("its postmaster was killed") })
+
     static let awaitPrimary = Rule(
         name: "await-primary",
         why: "Postgres must finish starting, crash recovery included, before it accepts writes.",
@@ -153,7 +162,7 @@ extension Node {
 
     /// Whether another member can take over at once with every acknowledged write. The local Postgres would
     /// need crash recovery, which has no time bound.
-    private var canBeSucceeded: Bool {
+    fileprivate var canBeSucceeded: Bool {
         guard let document, document.durability.isQuorum, requests.restart?.phase != .stopOrdered,
             let successor = restartCandidate,
             document.durability.counts(successor), !hasMuchToReplay(successor)

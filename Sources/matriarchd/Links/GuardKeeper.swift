@@ -214,7 +214,7 @@ final class GuardKeeper {
             isPostgresAlive: state.postmaster != nil, lastExit: describe(state.exit))
         report.hasCrashed = state.exit?.code == 1
         report.isDoomed = state.isDoomed
-        report.wasKilled = state.exit?.code ?? 0 < 0 && state.killedAt == nil
+        report.wasKilled = state.exit?.code ?? 0 < 0 && state.killedAt == nil && state.ending != .kill
         onReport?(report)
     }
 

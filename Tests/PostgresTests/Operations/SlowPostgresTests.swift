@@ -117,9 +117,17 @@ import Testing
         try RecycledSegments(wal: b.context.wal).discard(after: end)
         #expect((near + [written]).allSatisfy(Files.exists) && !far.contains(where: Files.exists))
 
-        _ = try make(22)
+        let last = try make(22)
+        let seen = Mutex(false)
+        let watcher = try Thread.start(name: "watcher") {
+            let deadline = Deadline.after(.seconds(30))
+            while Files.exists(last), BootClock.now() < deadline { Deadline.pause(.milliseconds(1)) }
+            seen.withLock { $0 = (try? Files.readText("/proc/self/maps").contains(last)) == true }
+        }
         try b.arm()
         #expect(try b.promote(PromotionPlan(timeline: 2, skip: [])).switchLSN == end.lsn)
+        watcher.join()
+        #expect(seen.withLock { $0 }, "the agent unlinks the segment, not Postgres")
         #expect(try b.sql("select max(value) from mark") == "1")
         _ = try waitFor("the blocks are freed") {
             try Files.readText("/proc/self/maps").contains("pg_wal") ? nil : true
