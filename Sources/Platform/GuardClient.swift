@@ -157,6 +157,9 @@ public final class GuardClient {
 public final class GuardLink {
     /// Requests that may wait for their answers.
     public static let pendingLimit = 64
+    /// A timer that fires later than this shows that the agent did not run.
+    private static let timerLateness = Duration.milliseconds(50)
+    private static let wakingTime = Duration.milliseconds(250)
 
     public typealias Completion = (Result<GuardAnswer, GuardFailure>) -> Void
 
@@ -228,9 +231,12 @@ public final class GuardLink {
     }
 
     /// It may be we who were held up, with the answer long there: that must not cost a healthy Postgres.
-    private func expire(at deadline: Deadline) {
+    private func expire(at deadline: Deadline, mayWait: Bool = true) {
         readAll()
-        if pending.contains(where: { $0.deadline <= deadline }) { lose(.silent) }
+        guard pending.contains(where: { $0.deadline <= deadline }) else { return }
+        // The whole machine may have stood still, and the guard with it.
+        guard mayWait, deadline.elapsed > Self.timerLateness else { return lose(.silent) }
+        loop.after(Self.wakingTime) { [weak self] in self?.expire(at: deadline, mayWait: false) }
     }
 
     private func readAll() {

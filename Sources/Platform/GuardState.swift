@@ -37,6 +37,9 @@ public struct GuardState: Hashable, Sendable {
     /// A kill has left processes in the kernel, and all have SIGKILL pending. A guard of release 0.2 does not
     /// tell.
     public let isDoomed: Bool
+    /// When a Postgres that is suspended at the deadline is killed; nil if it is killed at the deadline.
+    public let suspensionEnd: Deadline?
+    public let isSuspended: Bool
 
     /// Reads "mode=… epoch=… …"; nil for anything else. Unknown keys are a newer guard's, and left alone.
     init?(_ text: Substring) {
@@ -65,6 +68,9 @@ public struct GuardState: Hashable, Sendable {
         self.killedAt = killedAt == 0 ? nil : Instant(nanoseconds: killedAt)
         self.ending = ending
         isDoomed = values["doomed"] == "1"
+        let end = values["suspend"].flatMap { Int64($0) } ?? 0
+        suspensionEnd = end == 0 ? nil : Deadline(nanoseconds: end)
+        isSuspended = values["suspended"] == "1"
     }
 
     private static func exit(_ text: Substring) -> Exit? {
@@ -83,8 +89,8 @@ public enum GuardRequest: Hashable, Sendable {
     /// guard's.
     case start(standby: Bool, arguments: [String], environment: [String: String])
     /// Gives Postgres the right to write until `deadline`.
-    case arm(epoch: UInt64, deadline: Deadline)
-    case renew(epoch: UInt64, deadline: Deadline)
+    case arm(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
+    case renew(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
     /// Takes the right back; only while Postgres is dead or certainly in recovery. MUST NOT be sent once
     /// promotion was asked for: kill instead.
     case disarm(epoch: UInt64)
@@ -93,6 +99,17 @@ public enum GuardRequest: Hashable, Sendable {
     case kill
 
     public enum Stop: String, Sendable { case fast, immediate }
+
+    /// What happens at the deadline. A guard of release 0.4 always kills.
+    public enum Expiry: Hashable, Sendable {
+        case kill
+        case suspend(within: Duration, for: Duration)
+
+        fileprivate var words: String {
+            guard case .suspend(let stopTime, let length) = self else { return "" }
+            return " \(stopTime.milliseconds) \(length.milliseconds)"
+        }
+    }
 
     private static let separator = "\u{1f}"
 
@@ -106,8 +123,10 @@ public enum GuardRequest: Hashable, Sendable {
                 (["start \(standby ? "standby" : "primary")"]
                     + environment.sorted { $0.key < $1.key }.map { "e\($0)=\($1)" }
                     + arguments.map { "a\($0)" }).joined(separator: Self.separator)
-            case .arm(let epoch, let deadline): "arm \(epoch) \(deadline.nanoseconds)"
-            case .renew(let epoch, let deadline): "renew \(epoch) \(deadline.nanoseconds)"
+            case .arm(let epoch, let deadline, let expiry):
+                "arm \(epoch) \(deadline.nanoseconds)" + expiry.words
+            case .renew(let epoch, let deadline, let expiry):
+                "renew \(epoch) \(deadline.nanoseconds)" + expiry.words
             case .disarm(let epoch): "disarm \(epoch)"
             case .stop(let how, let bound): "stop \(how.rawValue) \(bound)"
             case .kill: "kill"
@@ -139,8 +158,7 @@ public struct GuardEvent: Hashable, Sendable {
         case exited
         /// A kill is complete; nothing of Postgres is left.
         case killed
-        /// The guard has begun to kill Postgres: "deadline", "standby-signal-missing", "stop-bound",
-        /// "watchdog" or "orphans".
+        /// The guard has begun to kill or to suspend Postgres.
         case fenced(reason: String)
     }
 

@@ -28,6 +28,17 @@ struct lease {
     int64_t deadline;
     /// The highest epoch that was ever disarmed: it and all before it are over for good.
     uint64_t disarmed;
+    /// At the deadline Postgres is stopped within `stop_time`, and killed `suspend_time` later; 0: at once.
+    int64_t stop_time, suspend_time;
+    /// The epoch is over, but counts as armed until Postgres is killed or a later one wakes it.
+    bool suspended;
+};
+
+struct suspension {
+    int64_t stopped_by, look_at;
+    /// What the last walk has seen, and whether two in a row found the same processes halted.
+    uint64_t seen;
+    bool complete;
 };
 
 enum ending { ENDING_NONE, ENDING_STOP, ENDING_KILL };
@@ -71,6 +82,7 @@ struct guard {
     struct options options;
     struct lease lease;
     struct postgres postgres;
+    struct suspension suspension;
     struct watchdog watchdog;
     struct connection connections[CONNECTION_LIMIT];
     int connection_count, listener, timer, signals, inotify;
@@ -87,7 +99,34 @@ void say(int priority, const char *format, ...) __attribute__((format(printf, 2,
 
 refusal lease_arm(struct lease *lease, uint64_t epoch, int64_t deadline, int64_t now);
 refusal lease_renew(struct lease *lease, uint64_t epoch, int64_t deadline);
+void lease_suspend(struct lease *lease);
 void lease_disarm(struct lease *lease);
+
+enum stat_field { STAT_FLAGS = 9, STAT_START_TICKS = 22 };
+/// State letter and one number of a process from /proc/PID/stat.
+char process_stat(pid_t pid, enum stat_field wanted, uint64_t *value);
+/// It never returns to user space.
+bool process_is_doomed(pid_t pid);
+bool process_is_stopped(pid_t pid);
+/// It is stopped, or stops or exits before it returns to user space, as one does that waits for a disk.
+bool process_is_halted(pid_t pid);
+/// Calls `act` with every child of `parent`. One that comes or goes meanwhile may be missed: look again.
+void each_child(pid_t parent, void (*act)(pid_t child));
+/// A digest of all descendants; 0 unless `holds` of each. A process whose parent ends during a walk may be
+/// missed by it, but then the next walk's digest differs.
+uint64_t walk_descendants(bool (*holds)(pid_t));
+
+/// When a Postgres that is suspended at the deadline is killed; 0 if it may not be suspended.
+int64_t suspension_end(const struct guard *guard);
+/// False when Postgres must be killed instead.
+bool suspension_begin(struct guard *guard);
+/// Stops what still runs. Returns why Postgres must be killed now, or NULL.
+const char *suspension_tend(struct guard *guard);
+/// Lists the processes, which are woken once a later epoch is armed.
+refusal suspension_list(struct guard *guard);
+/// Wakes a few of them, and tells whether more are left. Thousands that wake may take the processor for seconds,
+/// in which the guard must answer and keep its deadline.
+bool suspension_wake(const struct guard *guard);
 
 /// Starts Postgres. `fields`: `count` strings, 'a' + argument or 'e' + NAME=VALUE.
 refusal postgres_start(struct guard *guard, bool standby, char **fields, int count);

@@ -10,18 +10,24 @@ refusal lease_arm(struct lease *lease, uint64_t epoch, int64_t deadline, int64_t
     if (epoch == lease->epoch) return lease_renew(lease, epoch, deadline);
     lease->epoch = epoch;
     lease->deadline = deadline;
+    lease->suspended = false;
     return NULL;
 }
 
 refusal lease_renew(struct lease *lease, uint64_t epoch, int64_t deadline) {
     if (lease->epoch == 0) return "unarmed no epoch is armed";
     if (epoch != lease->epoch) return "stale another epoch is armed";
+    if (lease->suspended) return "over only a later epoch wakes a suspended Postgres";
     if (deadline > lease->deadline) lease->deadline = deadline;
     return NULL;
 }
 
+void lease_suspend(struct lease *lease) {
+    lease->disarmed = lease->epoch;
+    lease->suspended = true;
+}
+
 void lease_disarm(struct lease *lease) {
     if (lease->epoch > lease->disarmed) lease->disarmed = lease->epoch;
-    lease->epoch = 0;
-    lease->deadline = 0;
+    *lease = (struct lease){.disarmed = lease->disarmed};
 }

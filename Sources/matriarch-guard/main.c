@@ -62,7 +62,10 @@ static void fence(struct guard *guard, const char *reason) {
 void enforce(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     int64_t now = boottime();
-    if (guard->lease.epoch != 0 && now >= guard->lease.deadline) fence(guard, "deadline");
+    bool expired = guard->lease.epoch != 0 && !guard->lease.suspended && now >= guard->lease.deadline;
+    if (expired && !suspension_begin(guard)) fence(guard, "deadline");
+    const char *broken = guard->lease.suspended ? suspension_tend(guard) : NULL;
+    if (broken != NULL) fence(guard, broken);
     if (postgres->pid != 0 && postgres->ending != ENDING_KILL) {
         if (postgres->ending == ENDING_STOP && now >= postgres->stop_at) fence(guard, "stop-bound");
         else if (guard->lease.epoch == 0 && !standby_signal_exists(guard)) {
@@ -79,7 +82,7 @@ static void set_timer(struct guard *guard) {
     const struct postgres *postgres = &guard->postgres;
     int64_t now = boottime(), next = INT64_MAX;
     #define NOT_AFTER(time) if ((time) < next) next = (time)
-    if (guard->lease.epoch != 0) NOT_AFTER(guard->lease.deadline);
+    if (guard->lease.epoch != 0) NOT_AFTER(guard->lease.suspended ? guard->suspension.look_at : guard->lease.deadline);
     if (postgres->pid != 0 && guard->lease.epoch == 0) NOT_AFTER(now + STANDBY_POLL);
     if (postgres->ending == ENDING_STOP) NOT_AFTER(postgres->stop_at);
     if (guard->watchdog.fd >= 0) NOT_AFTER(now + WATCHDOG_PAUSE);
@@ -102,14 +105,17 @@ static void drain(int fd) {
 static void take_signals(struct guard *guard) {
     struct signalfd_siginfo info;
     while (read(guard->signals, &info, sizeof info) == sizeof info) {
-        if (info.ssi_signo == SIGCHLD) continue;
+        if (info.ssi_signo == SIGCHLD) {
+            if (info.ssi_code == CLD_CONTINUED) guard->suspension.look_at = boottime();
+            continue;
+        }
         say(5, "signal %u: stopping Postgres (fast), then ending", info.ssi_signo);
         guard->terminating = true;
         postgres_stop(guard, SIGINT, guard->options.stop_bound);
     }
 }
 
-static void turn(struct guard *guard) {
+static void turn(struct guard *guard, bool busy) {
     struct pollfd ready[4 + CONNECTION_LIMIT] = {
         {guard->timer, POLLIN, 0}, {guard->signals, POLLIN, 0}, {guard->inotify, POLLIN, 0},
         {guard->listener, POLLIN, 0}};
@@ -119,11 +125,11 @@ static void turn(struct guard *guard) {
         // Answers come in order: while a kill waits for its proof, nothing further is read.
         ready[4 + i] = (struct pollfd){connection->fd, connection->kill_answer_by == 0 ? POLLIN : 0, 0};
     }
-    if (poll(ready, (nfds_t)(4 + count), -1) < 0) return;
+    if (poll(ready, (nfds_t)(4 + count), busy ? 0 : -1) < 0) return;
     enforce(guard);
-    drain(guard->timer);
-    drain(guard->inotify);
-    take_signals(guard);
+    if (ready[0].revents != 0) drain(guard->timer);
+    if (ready[1].revents != 0) take_signals(guard);
+    if (ready[2].revents != 0) drain(guard->inotify);
     for (int i = count - 1; i >= 0; i--) {
         if (ready[4 + i].revents == 0) continue;
         enforce(guard);
@@ -217,7 +223,7 @@ int main(int count, char **arguments) {
     while (!guard.terminating || guard.postgres.pid != 0) {
         enforce(&guard);
         set_timer(&guard);
-        turn(&guard);
+        turn(&guard, suspension_wake(&guard));
     }
     watchdog_tend(&guard);
     return 0;

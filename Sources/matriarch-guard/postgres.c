@@ -15,12 +15,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define DEEPEST_DESCENDANT 8
 /// The processes of a small Postgres are gone within this time.
 #define ORPHAN_TIME (100 * MILLISECOND)
-/// Fields of /proc/PID/stat, and the kernel's flag for a thread that has begun to exit.
-enum stat_field { STAT_FLAGS = 9, STAT_START_TICKS = 22 };
-#define PF_EXITING 0x4
 
 static void data_path(const struct guard *guard, const char *name, char path[static PATH_MAX]) {
     snprintf(path, PATH_MAX, "%s/%s", guard->options.data_directory, name);
@@ -39,31 +35,6 @@ bool postgres_is_standby(const struct guard *guard) {
     // Promotion unlinks the file before the first write; one made anew since then has another inode.
     return guard->postgres.as_standby && standby_signal_exists(guard) && !data_file_exists(guard, "promote")
         && fstat(guard->postgres.signal_fd, &status) == 0 && status.st_nlink > 0;
-}
-
-/// Reads the beginning of /proc/PID/`name` as a string. False when the process is gone.
-static bool read_process_file(pid_t pid, const char *name, char *text, size_t size) {
-    char path[64];
-    snprintf(path, sizeof path, "/proc/%d/%s", pid, name);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t count = fd < 0 ? -1 : read(fd, text, size - 1);
-    if (fd >= 0) close(fd);
-    if (count > 0) text[count] = 0;
-    return count > 0;
-}
-
-/// State letter and one number of a process from /proc/PID/stat.
-static char process_stat(pid_t pid, enum stat_field wanted, uint64_t *value) {
-    char text[1024], state = '?';
-    *value = 0;
-    if (!read_process_file(pid, "stat", text, sizeof text)) return state;
-    // The command in the second field may hold anything; it ends at the last parenthesis.
-    char *rest = strrchr(text, ')');
-    if (rest == NULL || rest[1] == 0) return state;
-    state = rest[2];
-    for (unsigned field = 2; rest != NULL && field < wanted; field++) rest = strchr(rest + 1, ' ');
-    if (rest != NULL) *value = strtoull(rest + 1, NULL, 10);
-    return state;
 }
 
 /// The pid of a Postgres in our data directory that is not ours; 0 when there is none.
@@ -194,31 +165,16 @@ refusal postgres_start(struct guard *guard, bool standby, char **fields, int cou
 void postgres_stop(struct guard *guard, int signal_number, int64_t bound) {
     struct postgres *postgres = &guard->postgres;
     if (postgres->pid == 0 || postgres->ending == ENDING_KILL) return;
+    // Woken for a clean stop, it would run the statements that have queued up.
+    if (guard->lease.suspended) {
+        postgres_kill(guard);
+        return;
+    }
     int64_t stop_at = boottime() + bound;
     // A second stop may shorten the first, never prolong it.
     if (postgres->ending == ENDING_NONE || stop_at < postgres->stop_at) postgres->stop_at = stop_at;
     postgres->ending = ENDING_STOP;
     if (!postgres->reaped) kill(postgres->pid, signal_number);
-}
-
-/// Calls `act` with every child of `parent`. One that comes or goes meanwhile may be missed: look again.
-static void each_child(pid_t parent, void (*act)(pid_t child)) {
-    char path[64], chunk[4096];
-    snprintf(path, sizeof path, "/proc/%d/task/%d/children", parent, parent);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return;
-    pid_t child = 0;
-    for (ssize_t count; (count = read(fd, chunk, sizeof chunk)) > 0;) {
-        for (ssize_t i = 0; i < count; i++) {
-            if (chunk[i] >= '0' && chunk[i] <= '9') {
-                child = child * 10 + (chunk[i] - '0');
-            } else if (child > 0) {
-                act(child);
-                child = 0;
-            }
-        }
-    }
-    close(fd);
 }
 
 static void kill_one(pid_t pid) { kill(pid, SIGKILL); }
@@ -228,44 +184,10 @@ static void kill_family(pid_t pid) {
     kill(pid, SIGKILL);
 }
 
-/// Whether the process has SIGKILL pending, or its only thread exits: it never returns to user space.
-/// The kernel drops signals to a process that exits, as hundreds of backends do for seconds.
-static bool is_doomed(pid_t pid) {
-    char text[4096];
-    uint64_t flags;
-    // Before the threads are counted: one that exits starts no other.
-    process_stat(pid, STAT_FLAGS, &flags);
-    if (!read_process_file(pid, "status", text, sizeof text)) return false;
-    const char *pending = strstr(text, "\nShdPnd:");
-    if (pending != NULL && (strtoull(pending + 8, NULL, 16) >> (SIGKILL - 1) & 1) != 0) return true;
-    return (flags & PF_EXITING) != 0 && strstr(text, "\nThreads:\t1\n") != NULL;
-}
-
-/// What a walk over all descendants has found. Two walks with the same `digest` have seen the same processes.
-static struct census { uint64_t digest; int depth; bool spared; } census;
-
-static void examine(pid_t pid) {
-    census.digest = census.digest * 1000003 + (uint64_t)pid;
-    if (!is_doomed(pid) || census.depth >= DEEPEST_DESCENDANT) {
-        census.spared = true;
-        return;
-    }
-    census.depth++;
-    each_child(pid, examine);
-    census.depth--;
-}
-
 void postgres_examine(struct guard *guard) {
     if (guard->postgres.pid == 0 || guard->postgres.ending != ENDING_KILL) return;
-    // A process whose parent ends during a walk may be missed by it, but then the next walk differs.
-    uint64_t digests[2];
-    for (int walk = 0; walk < 2; walk++) {
-        census = (struct census){0};
-        each_child(getpid(), examine);
-        if (census.spared) return;
-        digests[walk] = census.digest;
-    }
-    if (digests[0] != 0 && digests[0] == digests[1]) guard->postgres.doomed = true;
+    uint64_t seen = walk_descendants(process_is_doomed);
+    if (seen != 0 && seen == walk_descendants(process_is_doomed)) guard->postgres.doomed = true;
 }
 
 /// One round: our children and theirs. What is deeper becomes our child when its parent is gone (we are the

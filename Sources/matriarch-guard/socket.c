@@ -14,7 +14,7 @@
 
 // Well within the time after which an agent takes a guard that does not answer for frozen.
 #define KILL_ANSWER_AFTER (250 * MILLISECOND)
-#define STOP_BOUND_LIMIT 86400000
+#define DAY_MILLISECONDS 86400000
 
 static void close_connection(struct guard *guard, struct connection *connection) {
     close(connection->fd);
@@ -31,9 +31,10 @@ static int describe(const struct guard *guard, char *text, size_t size) {
     }
     return snprintf(text, size,
         "mode=%s epoch=%" PRIu64 " deadline=%" PRId64 " disarmed=%" PRIu64 " postmaster=%d start=%" PRIu64
-        " exit=%s killed=%" PRId64 " ending=%s doomed=%d",
+        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d",
         mode, guard->lease.epoch, guard->lease.deadline, guard->lease.disarmed, postgres->pid,
-        postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed);
+        postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed,
+        suspension_end(guard), guard->lease.suspended);
 }
 
 /// False when the peer does not read: it is then cut off, and reads the state when it comes again.
@@ -84,10 +85,17 @@ static bool next_number(char **cursor, uint64_t *number) {
     return errno == 0 && *end == 0 && *number <= INT64_MAX;
 }
 
+static bool next_time(char **cursor, int64_t *time) {
+    uint64_t milliseconds;
+    if (!next_number(cursor, &milliseconds) || milliseconds > DAY_MILLISECONDS) return false;
+    *time = (int64_t)milliseconds * MILLISECOND;
+    return true;
+}
+
 static refusal disarm(struct guard *guard, uint64_t epoch) {
     if (guard->lease.epoch == 0 && epoch <= guard->lease.disarmed) return NULL;
     if (epoch != guard->lease.epoch) return "stale another epoch is armed, or none";
-    if (guard->postgres.pid != 0 && !postgres_is_standby(guard)) {
+    if (guard->postgres.pid != 0 && (guard->lease.suspended || !postgres_is_standby(guard))) {
         return "writable Postgres may be a primary; stop or kill it first";
     }
     lease_disarm(&guard->lease);
@@ -119,13 +127,19 @@ static refusal hello(struct guard *guard, struct connection *connection, uint64_
 
 static refusal stop(struct guard *guard, char *rest) {
     char *how = strsep(&rest, " ");
-    uint64_t milliseconds;
+    int64_t bound;
     bool fast = how != NULL && strcmp(how, "fast") == 0;
     if (how == NULL || (!fast && strcmp(how, "immediate") != 0)) return "malformed stop fast or immediate";
-    bool bounded = next_number(&rest, &milliseconds) && milliseconds <= STOP_BOUND_LIMIT;
-    if (!bounded) return "malformed a bound in milliseconds, at most a day";
-    postgres_stop(guard, fast ? SIGINT : SIGQUIT, (int64_t)milliseconds * MILLISECOND);
+    if (!next_time(&rest, &bound)) return "malformed a bound in milliseconds, at most a day";
+    postgres_stop(guard, fast ? SIGINT : SIGQUIT, bound);
     return NULL;
+}
+
+static refusal arm(struct guard *guard, struct lease *lease, uint64_t epoch, int64_t deadline) {
+    if (guard->terminating) return "terminating the guard is about to end";
+    if (guard->postgres.ending == ENDING_KILL) return "killing Postgres is being killed";
+    refusal why = lease_arm(lease, epoch, deadline, boottime());
+    return why == NULL && guard->postgres.pid != 0 ? watchdog_open(guard, lease->deadline) : why;
 }
 
 /// Commands other than `state` and `hello`, which anybody of our user may send.
@@ -136,13 +150,16 @@ static refusal command(struct guard *guard, const char *word, char *rest) {
     if (!next_number(&rest, &epoch)) return "malformed unknown command, or no epoch";
     if (strcmp(word, "disarm") == 0) return disarm(guard, epoch);
     if (!next_number(&rest, &deadline)) return "malformed unknown command, or no deadline";
-    if (strcmp(word, "renew") == 0) return lease_renew(&guard->lease, epoch, (int64_t)deadline);
-    if (strcmp(word, "arm") != 0) return "malformed unknown command";
-    if (guard->terminating) return "terminating the guard is about to end";
-    if (guard->postgres.ending == ENDING_KILL) return "killing Postgres is being killed";
+    bool renews = strcmp(word, "renew") == 0;
+    if (!renews && strcmp(word, "arm") != 0) return "malformed unknown command";
     struct lease lease = guard->lease;
-    refusal why = lease_arm(&lease, epoch, (int64_t)deadline, boottime());
-    if (why == NULL && guard->postgres.pid != 0) why = watchdog_open(guard, lease.deadline);
+    lease.stop_time = lease.suspend_time = 0;
+    if (rest != NULL && !(next_time(&rest, &lease.stop_time) && next_time(&rest, &lease.suspend_time))) {
+        return "malformed a suspension takes two times in milliseconds, at most a day";
+    }
+    if (deadline > (uint64_t)(INT64_MAX - lease.suspend_time)) return "malformed the suspension would never end";
+    refusal why = renews ? lease_renew(&lease, epoch, (int64_t)deadline) : arm(guard, &lease, epoch, (int64_t)deadline);
+    if (why == NULL && guard->lease.suspended) why = suspension_list(guard);
     if (why == NULL) guard->lease = lease;
     return why;
 }

@@ -96,6 +96,20 @@ private final class Transcript {
         #expect(link.guardProcess != nil, "\(transcript.lines)")
     }
 
+    @Test func aGuardThatStoodStillWithTheAgentGetsTimeToAnswer() throws {
+        let node = try GuardedPostgres(standby: false)
+        let link = try link(to: node, until: "closed the guard does not answer")
+        let other = try GuardSession(socketPath: node.program.socketPath, session: nil)
+        try node.process.signal(SIGSTOP)
+        link.send(.hello(session: 5), timeout: .seconds(-1)) { [loop] _ in loop.stop() }
+        loop.after(.zero) {
+            kill(node.process.pid, SIGCONT)
+            for _ in 0..<2 { #expect(throws: Never.self) { try other.expectDone(.state) } }
+        }
+        runLoop()
+        #expect(link.guardProcess != nil, "\(transcript.lines)")
+    }
+
     @Test func theGuardsDeathFailsWhatWaitsAndIsToldOnce() throws {
         let node = try GuardedPostgres(standby: false)
         let closed = "closed the guard is gone: it has closed the connection"

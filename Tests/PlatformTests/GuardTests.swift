@@ -405,7 +405,7 @@ import Testing
         let node = try GuardedPostgres(standby: true)
         let requests = [
             " ", "hello", "hello x", "hello -1", "hello 99999999999999999999", "arm", "arm 1", "arm 1 x",
-            "arm -1 5",
+            "arm -1 5", "arm 1 5 1", "arm 1 5 1 86400001", "arm 1 9223372036854775807 1 1",
             "renew 1", "disarm", "stop", "stop fast", "stop smart 5", "stop fast 86400001", "start",
             "start replica",
             "start standby\u{1f}x", "start standby\u{1f}eNAME", "fork", "kill\0", "state\0state",

@@ -1,0 +1,98 @@
+// What /proc says of the guard's descendants.
+#define _GNU_SOURCE
+#include "guard.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define DEEPEST_DESCENDANT 8
+/// The kernel's flag for a thread that has begun to exit.
+#define PF_EXITING 0x4
+
+/// Reads the beginning of /proc/PID/`name` as a string. False when the process is gone.
+static bool read_process_file(pid_t pid, const char *name, char *text, size_t size) {
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%d/%s", pid, name);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t count = fd < 0 ? -1 : read(fd, text, size - 1);
+    if (fd >= 0) close(fd);
+    if (count > 0) text[count] = 0;
+    return count > 0;
+}
+
+char process_stat(pid_t pid, enum stat_field wanted, uint64_t *value) {
+    char text[1024], state = '?';
+    *value = 0;
+    if (!read_process_file(pid, "stat", text, sizeof text)) return state;
+    // The command in the second field may hold anything; it ends at the last parenthesis.
+    char *rest = strrchr(text, ')');
+    if (rest == NULL || rest[1] == 0) return state;
+    state = rest[2];
+    for (unsigned field = 2; rest != NULL && field < wanted; field++) rest = strchr(rest + 1, ' ');
+    if (rest != NULL) *value = strtoull(rest + 1, NULL, 10);
+    return state;
+}
+
+void each_child(pid_t parent, void (*act)(pid_t child)) {
+    char path[64], chunk[4096];
+    snprintf(path, sizeof path, "/proc/%d/task/%d/children", parent, parent);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return;
+    pid_t child = 0;
+    for (ssize_t count; (count = read(fd, chunk, sizeof chunk)) > 0;) {
+        for (ssize_t i = 0; i < count; i++) {
+            if (chunk[i] >= '0' && chunk[i] <= '9') {
+                child = child * 10 + (chunk[i] - '0');
+            } else if (child > 0) {
+                act(child);
+                child = 0;
+            }
+        }
+    }
+    close(fd);
+}
+
+/// Whether the process has that signal pending, or its only thread exits.
+/// The kernel drops signals to a process that exits, as hundreds of backends do for seconds.
+static bool exits_or_has(pid_t pid, int signal_number) {
+    char text[4096];
+    uint64_t flags;
+    // Before the threads are counted: one that exits starts no other.
+    process_stat(pid, STAT_FLAGS, &flags);
+    if (!read_process_file(pid, "status", text, sizeof text)) return false;
+    const char *pending = strstr(text, "\nShdPnd:");
+    if (pending != NULL && (strtoull(pending + 8, NULL, 16) >> (signal_number - 1) & 1) != 0) return true;
+    return (flags & PF_EXITING) != 0 && strstr(text, "\nThreads:\t1\n") != NULL;
+}
+
+bool process_is_doomed(pid_t pid) { return exits_or_has(pid, SIGKILL); }
+
+bool process_is_stopped(pid_t pid) {
+    uint64_t flags;
+    return process_stat(pid, STAT_FLAGS, &flags) == 'T';
+}
+
+bool process_is_halted(pid_t pid) {
+    // It may take the signal between the first two readings.
+    return process_is_stopped(pid) || exits_or_has(pid, SIGSTOP) || process_is_stopped(pid);
+}
+
+static struct walk { bool (*holds)(pid_t); uint64_t digest; int depth; bool failed; } walk;
+
+static void visit(pid_t pid) {
+    walk.digest = walk.digest * 1000003 + (uint64_t)pid;
+    if (!walk.holds(pid) || walk.depth >= DEEPEST_DESCENDANT) walk.failed = true;
+    if (walk.depth >= DEEPEST_DESCENDANT) return;
+    walk.depth++;
+    each_child(pid, visit);
+    walk.depth--;
+}
+
+uint64_t walk_descendants(bool (*holds)(pid_t)) {
+    walk = (struct walk){.holds = holds};
+    each_child(getpid(), visit);
+    return walk.failed ? 0 : walk.digest;
+}
