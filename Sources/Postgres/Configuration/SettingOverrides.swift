@@ -81,6 +81,7 @@ package struct SettingOverrides {
 
     /// ALTER SYSTEM; a nil value is a reset.
     func alter(_ name: String, to value: String?) throws {
+        try session.resumeLogging(until: deadline)
         // Before Postgres 17, ALTER SYSTEM takes a name with a dot only if the session knows it.
         if name.contains(".") { _ = try session.query("set \(name) = 'in use'", until: deadline) }
         let format = value == nil ? "alter system reset \(name)" : "alter system set \(name) = %L"

@@ -8,6 +8,7 @@ package import Platform
 /// broken.
 package final class Connection {
     let connection: OpaquePointer
+    var isLoggingPaused = false
     private(set) var isBroken = false
     /// The names under which the server keeps statements, by their text.
     private var prepared: [String: String] = [:]

@@ -39,6 +39,11 @@ package enum SessionOptions {
             + text(own + (version.has(.loginTriggers) ? ["event_triggers=off"] : []))
     }
 
+    /// For probes, which repeat their statements for ever and change no data.
+    static let unlogged = [
+        "pgaudit.log=none", "log_statement=none", "log_min_duration_statement=-1", "log_duration=off",
+    ]
+
     /// The options for pg_upgrade, which both versions must know. Its result is flushed once, at the end.
     static func ofUpgrade(from version: PostgresVersion) -> String {
         superuser(on: version) + text(["synchronous_commit=off"])

@@ -46,8 +46,9 @@ public final class ConnectionProbe: Sendable {
         let fault: String?
         var damage: String?
         do throws(PostgresError) {
-            let session = try instance.openSession(
-                with: instance.clientParameters, until: .after(Self.untilItEnds))
+            var parameters = instance.clientParameters
+            parameters["options"]? += SessionOptions.text(SessionOptions.unlogged)
+            let session = try instance.openSession(with: parameters, until: .after(Self.untilItEnds))
             let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isBorrowed
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
             fault = isPlain ? nil : try examine(session, counting: &found.sessions)

@@ -97,7 +97,7 @@ public final class LSNWatch: Sendable {
         if let failure, !failure.until.isPast { return giveUp(because: failure.text) }
         do throws(PostgresError) {
             let due = Deadline.after(Self.budget)
-            let usable = try instance.session(keptIn: &session, until: due)
+            let usable = try instance.session(keptIn: &session, SessionOptions.unlogged, until: due)
             let lsn = try usable.query(Self.question, until: due).value.flatMap { LSN($0) } ?? .zero
             settle { wait, now in
                 if wait.target.map({ $0 <= lsn }) ?? true { return .reached(lsn) }

@@ -87,7 +87,7 @@ public final class PostgresPoller: Sendable {
     public var latest: PostgresReport? { last.withLock { $0 } }
 
     private func run() {
-        let statusQuery = StatusQuery(instance)
+        let statusQuery = StatusQuery(instance, options: SessionOptions.unlogged)
         var startingSince: Instant?
         var pace = RetryPace(instance)
         var segments = SparseSegments(instance)

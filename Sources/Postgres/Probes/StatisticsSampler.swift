@@ -152,8 +152,9 @@ public final class StatisticsSampler: Sendable {
         return Answer(rows: rows, took: began.elapsed)
     }
 
-    private static let settings = [
-        "statement_timeout=\(budget.wholeSeconds)s", "lock_timeout=1s",
-        "default_transaction_read_only=on",
-    ]
+    private static let settings =
+        SessionOptions.unlogged + [
+            "statement_timeout=\(budget.wholeSeconds)s", "lock_timeout=1s",
+            "default_transaction_read_only=on",
+        ]
 }

@@ -7,6 +7,7 @@ internal import Supervision
 /// This class is not thread-safe: each thread that queries has its own.
 final class StatusQuery {
     private let instance: PostgresInstance
+    private let options: [String]
     private let gate: Gate
     private var session: Connection?
     /// A session whose query has timed out. An overloaded Postgres answers there sooner than to a new login.
@@ -38,8 +39,8 @@ final class StatusQuery {
     /// Without an answer for so long Postgres is unresponsive.
     static let timeout = Duration.seconds(5)
 
-    init(_ instance: PostgresInstance) {
-        self.instance = instance
+    init(_ instance: PostgresInstance, options: [String] = []) {
+        (self.instance, self.options) = (instance, options)
         gate = Gate(instance: instance)
         tls = TLSWatch(instance)
     }
@@ -121,7 +122,7 @@ final class StatusQuery {
     /// Returns a session as the agent's own role, which is kept for the next query.
     func connected(until deadline: Deadline) throws(PostgresError) -> Connection {
         if let session, !session.isBroken { return session }
-        let session = try instance.openSession(until: deadline)
+        let session = try instance.openSession(options, until: deadline)
         self.session = session
         return session
     }

@@ -63,7 +63,7 @@ public final class WriteProbe: Sendable {
     /// The commit waits for standbys as clients' commits do, whatever is set for the agent's role or
     /// database.
     private func commit(_ session: inout Connection?, openingUntil due: Deadline) throws(PostgresError) {
-        let usable = try instance.session(keptIn: &session, until: due)
+        let usable = try instance.session(keptIn: &session, SessionOptions.unlogged, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         _ = try usable.query(
             SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true)",

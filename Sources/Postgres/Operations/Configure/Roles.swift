@@ -195,6 +195,7 @@ struct Roles {
             "select format($1::text, \(placeholders))", [format] + values, until: context.deadline
         )
         .value
+        try session.resumeLogging(until: context.deadline)
         // Our own sessions wait for no standby.
         _ = try session.command(statement ?? "", until: context.deadline)
     }

@@ -223,11 +223,8 @@ extension PostgresInstance {
     /// The agent's own role, in a session whose statements and errors stay out of the server log.
     var quietParameters: [String: String] {
         var parameters = localParameters
-        parameters["options"]? += SessionOptions.text([
-            "log_min_messages=fatal", "log_statement=none", "log_min_duration_statement=-1",
-            "log_duration=off",
-            "lock_timeout=200ms",
-        ])
+        parameters["options"]? += SessionOptions.text(
+            SessionOptions.unlogged + ["log_min_messages=fatal", "lock_timeout=200ms"])
         return parameters
     }
 }
