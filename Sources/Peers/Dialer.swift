@@ -36,6 +36,8 @@ final class Dialer {
     private(set) var lookedUp: Instant?
     private var nextAddress = 0
     private var attempts = 0
+    /// The least time that a link took to open, which is several round trips.
+    private var openingTime: Duration?
     private var backoff: Backoff
 
     init(endpoint: Endpoint, expected: String?, limits: PeerLimits) {
@@ -59,8 +61,12 @@ final class Dialer {
 
     /// Most attempts are brief, so that a peer which comes back is found soon; every eighth is patient, so
     /// that one which is far away is found at all.
-    func connectLimit(_ limits: PeerLimits) -> Duration {
-        attempts % 8 == 0 ? limits.patientConnect : limits.connect
+    func connectLimit(_ limits: PeerLimits, isUrgent: Bool = false) -> Duration {
+        guard isUrgent, let openingTime else {
+            return attempts % 8 == 0 ? limits.patientConnect : limits.connect
+        }
+        if attempts % 40 == 0 { return limits.patientConnect }
+        return min(max(openingTime, limits.urgentRetry), limits.connect)
     }
 
     /// Takes the newest answer of the resolver. An empty one changes nothing: the last good addresses are
@@ -74,8 +80,9 @@ final class Dialer {
     }
 
     /// A link is open: the next attempt begins where this one succeeded.
-    func succeeded(at address: SocketAddress) {
+    func succeeded(at address: SocketAddress, after took: Duration?) {
         if let place = addresses.firstIndex(of: address) { nextAddress = place }
+        if let took { openingTime = min(took, openingTime ?? took) }
         attempts = 0
         failures = []
         failure = nil

@@ -13,6 +13,8 @@ public struct PeerLimits: Equatable, Sendable {
     public var connect: Duration = .milliseconds(500)
     /// Every eighth attempt may take this long: for peers that are really that far away.
     public var patientConnect: Duration = .milliseconds(1500)
+    /// The time from one attempt to the next, for an urgent peer that is near.
+    public var urgentRetry: Duration = .milliseconds(100)
     /// How soon a lost or failed link is tried again, at first and at most.
     public var firstRetry: Duration = .milliseconds(50)
     public var longestRetry: Duration = .milliseconds(500)

@@ -124,7 +124,7 @@ extension PeerNetwork {
             guard let link else { return retryLater(dialer) }
             dialer.link = link
             dialer.dialled = address
-            setConnectDeadline(of: link, dialer.connectLimit(limits))
+            setConnectDeadline(of: link, dialer.connectLimit(limits, isUrgent: isUrgent(dialer)))
         } catch {
             dialer.failure = .noAnswer(error.reason)
             tellFailure(dialer, error.reason)
@@ -141,7 +141,12 @@ extension PeerNetwork {
         if dialer.link == nil { retry(dialer, after: wait) }
     }
 
+    private func isUrgent(_ dialer: Dialer) -> Bool { dialer.expected.map(urgentPeers.contains) ?? false }
+
     func retryLater(_ dialer: Dialer) {
+        if isUrgent(dialer), let last = dialer.lastAttempt {
+            return retry(dialer, after: max(.zero, limits.urgentRetry - last.elapsed))
+        }
         retry(dialer, after: dialer.wait(at: BootClock.now(), limits, using: &random))
     }
 

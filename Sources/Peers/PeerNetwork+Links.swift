@@ -134,7 +134,7 @@ extension PeerNetwork: LinkOwner {
     // MARK: Outgoing
 
     private func openedByUs(_ link: Link, _ peer: PeerIdentity, _ dialer: Dialer) {
-        if let address = dialer.dialled { dialer.succeeded(at: address) }
+        if let address = dialer.dialled { dialer.succeeded(at: address, after: dialer.lastAttempt?.elapsed) }
         dialer.openedAt = BootClock.now()
         guard let twin = dialers.values.first(where: { $0 !== dialer && $0.isLinked(to: peer) }) else {
             Log.info("peer linked", [("peer", peer.name), ("address", link.remote)])

@@ -23,6 +23,8 @@ public final class PeerNetwork {
     public weak var delegate: (any PeerNetworkDelegate)?
     /// Whether a key no longer proves a name; asked at each hello and each frame.
     public var revokes: (_ name: String, _ keyFingerprint: String) -> Bool = { _, _ in false }
+    /// The names of the peers that are dialled more often while they have no link.
+    public var urgentPeers: [String] = []
     public let limits: PeerLimits
 
     let loop: EventLoop

@@ -141,9 +141,11 @@ public enum Sockets {
     /// peer that lives but does not read is left in peace.
     public static func setKeepalive(_ fd: Int32, seconds: Int32) throws(SystemError) {
         try set(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
-        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, max(1, seconds / 2))
-        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPINTVL, max(1, seconds / 6))
-        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPCNT, 3)
+        // The probes span most of that time, since an outage that covers them all ends the connection.
+        let (count, interval): (Int32, Int32) = (5, max(1, seconds / 6))
+        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, max(1, seconds - count * interval))
+        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPINTVL, interval)
+        try set(fd, Int32(IPPROTO_TCP), TCP_KEEPCNT, count)
     }
 
     /// Whether the other machine has not answered for about `seconds` although there is something to say.

@@ -58,6 +58,21 @@ import Testing
         #expect(queue.bytes == 0)
     }
 
+    @Test func `an urgent peer gets brief attempts, as far as its distance allows`() throws {
+        let limits = PeerLimits()
+        func attempts(openedIn time: Duration) throws -> Set<Duration> {
+            let dialer = Dialer(endpoint: Endpoint(host: "127.0.0.1", port: 1), expected: "a", limits: limits)
+            dialer.succeeded(at: try #require(dialer.takeAddress()), after: time)
+            return Set(
+                (0..<40).map { _ in
+                    _ = dialer.takeAddress()
+                    return dialer.connectLimit(limits, isUrgent: true)
+                })
+        }
+        #expect(try attempts(openedIn: .milliseconds(5)) == [limits.urgentRetry, limits.patientConnect])
+        #expect(try attempts(openedIn: .milliseconds(300)) == [.milliseconds(300), limits.patientConnect])
+    }
+
     @Test func `waits double up to the limit and are never in step`() {
         var random = SystemRandomNumberGenerator()
         var backoff = Backoff(first: .milliseconds(50), limit: .milliseconds(500))

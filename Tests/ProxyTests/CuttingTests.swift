@@ -106,6 +106,15 @@ struct CuttingTests {
         _ = try backend.accept().receive(Packet.startup().count)
     }
 
+    @Test func aRouteThatEndsSoonerCutsSooner() throws {
+        let proxy = try RunningProxy()
+        let backend = try Backend()
+        try proxy.route(backend, forSeconds: 3600, cutAfter: 3600)
+        let old = try session(proxy, backend)
+        try proxy.route(backend, forSeconds: 1, cutAfter: 1)
+        #expect(try old.client.receiveToEnd() == [])
+    }
+
     @Test func renewalsKeepSessionsPastTheFirstDeadline() throws {
         let proxy = try RunningProxy()
         let backend = try Backend()

@@ -91,7 +91,7 @@ struct RelayingTests {
         let (proxy, client, server) = try session()
         let ours = (0..<Int32(32768)).filter { Sockets.peerAddress($0) == Sockets.localAddress(client.fd) }
         let accepted = try #require(ours.first)
-        for (level, name, value) in [(SOL_SOCKET, SO_KEEPALIVE, 1), (Int32(IPPROTO_TCP), TCP_KEEPIDLE, 15)] {
+        for (level, name, value) in [(SOL_SOCKET, SO_KEEPALIVE, 1), (Int32(IPPROTO_TCP), TCP_KEEPIDLE, 5)] {
             var (found, length) = (Int32(0), socklen_t(4))
             #expect(getsockopt(accepted, level, name, &found, &length) == 0 && found == value)
         }

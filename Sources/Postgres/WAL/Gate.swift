@@ -48,6 +48,10 @@ package struct Gate {
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
             "options=-cidle_session_timeout=0" + (timeout.map { " -cwal_sender_timeout=\($0)" } ?? ""),
         ]
+        // The walreceiver has no connect_timeout, and TCP asks ever more rarely during an outage.
+        if let timeout, timeout.hasSuffix("ms"), let milliseconds = Int32(timeout.dropLast(2)) {
+            lines.append("tcp_user_timeout=\(milliseconds)")
+        }
         lines += ClientTLS(instance).parameters(for: upstream).map { "\($0)=\($1)" }.sorted()
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }

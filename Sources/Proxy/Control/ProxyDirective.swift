@@ -73,8 +73,8 @@ public enum ProxyDirective: Hashable, Sendable {
         if case .route(let route) = self { route.target } else { nil }
     }
 
-    /// After about this long without an answer a server's machine counts as gone. It is three leases, because
-    /// a route outlasts its heartbeat by one, and no less than TCP needs to get over a few lost packets.
+    /// After about this long without an answer a server's machine counts as gone. It is well after sessions
+    /// are cut anyway, and no less than TCP needs to get over a few lost packets.
     var serverSilenceSeconds: Int32 {
         guard case .route(let route) = self else { return Limit.keepaliveSeconds }
         return 3 * Int32(min(max(route.cutAfter.wholeSeconds, 5), 60))

@@ -149,6 +149,11 @@ final class Worker: @unchecked Sendable {
             (isFailing, obstacle) = (false, "")
             leaveOtherTargets()
         }
+        if case .route(let before) = old, case .route(let route) = new, route.cutAt < before.cutAt,
+            let timer = cutTimer.take()
+        {
+            loop.cancel(timer)
+        }
         if purpose == .writes { armCut() }
         keeper.follow(new)
         if !queue.isEmpty, !isFailing, new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
