@@ -74,6 +74,7 @@ public struct Configuration: Hashable, Sendable {
 
     // Failover
     public var leaseDuration = Duration.seconds(5)
+    public var leaseExpiry = LeaseExpiry.stop
     /// Nil: a tenth of the cluster's lease, whatever that is at the time.
     public var heartbeatInterval: Duration?
     public var synchronousMode = SynchronousMode.auto
@@ -153,6 +154,10 @@ public enum Switch: String, Hashable, CaseIterable, Sendable {
 
 public enum TuningMode: String, Hashable, CaseIterable, Sendable {
     case auto, off
+}
+
+public enum LeaseExpiry: String, Hashable, CaseIterable, Sendable {
+    case suspend, stop
 }
 
 public enum SessionMode: String, Hashable, CaseIterable, Sendable {

@@ -136,7 +136,13 @@ extension Raft {
         campaign(notBefore: now, spreadOver: timings.rankStep)
     }
 
-    private var isResuming: Bool { resumeFrom != nil && isGuardArmed }
+    mutating func standBack(until end: Instant) {
+        if case .candidate(let candidate) = role, candidate.isPreVote { abandonCandidacy() }
+        guard case .follower(let follower) = role, follower.campaignFrom < end else { return }
+        campaign(notBefore: end, spreadOver: timings.rankStep)
+    }
+
+    public var isResuming: Bool { resumeFrom != nil && isGuardArmed }
 
     /// Starts to campaign for the guard's own epoch in a higher term (protocol: Resume).
     mutating func resume() {

@@ -14,6 +14,8 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         /// Lead as soon as the rules let us: an agent that found its guard armed for its own epoch (resume).
         /// Forgotten when a leader is heard or the guard turns out to be disarmed.
         case resume
+        /// Begin no election before then, unless the term is released.
+        case standBack(until: Instant)
         /// The caller has proved that no lease rests on a promise that this member forgot (protocol: Roll
         /// call). Ends the boot wait, except that of a sole voter.
         case noLeaseIsHeld
@@ -150,6 +152,7 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         case .guardChanged(let standing): guardChanged(standing)
         case .fitnessChanged(let fitness): self.fitness = fitness
         case .resume: resume()
+        case .standBack(let end): standBack(until: end)
         case .noLeaseIsHeld: endBootWait()
         case .propose(let document): propose(document)
         case .beat: if isLeader { startRound() }

@@ -24,6 +24,11 @@ public struct Timings: Hashable, Sendable {
     /// Without progress, until a switchover holds clients. Its other timeouts derive from this one.
     public static let switchoverTimeout = Duration.seconds(30)
 
+    /// How long after its deadline the guard kills a suspended primary.
+    public static let suspension = Duration.seconds(20)
+    /// Voters that regain a majority let a suspended primary campaign first. ARP asks once a second.
+    public static let headStart = Duration.milliseconds(1500)
+
     /// There must be at least this for the slowest round trip to a voter: less is eaten by a loaded machine.
     public static let leastRoundTrip = Duration.milliseconds(50)
 
@@ -60,6 +65,9 @@ public struct Timings: Hashable, Sendable {
 
     /// What a leader has for a stop of its own before the guard begins to kill.
     public var timeToStop: Duration { demoteMargin - killMargin }
+
+    /// What the guard has to suspend a primary. The rest of the margin is for the kill if that fails.
+    public var timeToSuspend: Duration { killMargin / 2 }
 
     /// The slowest round trip to a voter at which three lost heartbeats still do not end a lease.
     public var roundTripBudget: Duration { lease - demoteMargin - heartbeat * 3 }

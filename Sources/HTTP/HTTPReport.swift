@@ -36,6 +36,7 @@ public struct HTTPReport: Sendable {
     public var leaseSeconds = 5.0
     public var probes: ProbeSilence?
     public var takeovers = Takeovers()
+    public var renewalGaps: Histogram?
     public var proxy: ProxyFigures?
     /// Nil while nothing is copied to this node.
     public var copied: (bytes: UInt64, total: UInt64)?

@@ -78,6 +78,18 @@ struct Metric: Sendable {
     }
 }
 
+extension Histogram {
+    func samples(labels: [(String, String)] = []) -> [Metric.Sample] {
+        let buckets = zip(bounds.map { Figures.short($0) } + ["+Inf"], counts + [count]).map { bound, count in
+            Metric.Sample(labels: labels + [("le", bound)], suffix: "_bucket", value: Double(count))
+        }
+        return buckets + [
+            Metric.Sample(labels: labels, suffix: "_sum", value: sum),
+            Metric.Sample(labels: labels, suffix: "_count", value: Double(count)),
+        ]
+    }
+}
+
 /// What the kernel says of this process; read from memory, never from a disk.
 struct ProcessFigures {
     var cpuSeconds: Double?

@@ -22,6 +22,10 @@ extension Metric {
             "matriarch_lease_left_seconds", .gauge,
             "How long this primary may go on without hearing from a majority; 0 on every other node."
         ) { scrape in scrape.seconds(until: scrape.report.leaseUntil) },
+        Metric(
+            "matriarch_lease_renewal_gap_seconds", .histogram,
+            "How much of its lease this node had used, as primary, when the next renewal came.", labels: []
+        ) { $0.report.renewalGaps?.samples() ?? [] },
         Metric("pg_up", .gauge, "1 while the local Postgres answers the agent's queries.") { scrape in
             scrape.statistics == nil ? 0 : 1
         },

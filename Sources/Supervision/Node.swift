@@ -24,6 +24,7 @@ public struct Node: Sendable {
 
     // What is known of the world.
     var fence = Fence()
+    private(set) var renewals = Renewals()
     var postgres = LocalPostgres()
     var replay = ReplayPace()
     var peers: PeerTable
@@ -126,6 +127,7 @@ public struct Node: Sendable {
         invariant(now >= self.now, "time went backwards: \(now.nanoseconds) after \(self.now.nanoseconds)")
         self.now = now
         effects = []
+        giveHeadStart()
         handle(event)
         if now >= pulse.due { beat() }
         judgeReadiness()
@@ -161,7 +163,7 @@ public struct Node: Sendable {
             health.reported(report)
             space.measured(report.disk, at: now)
             space.full.observe(isFull: hasFullDisk, at: now)
-        case .readinessReported(let report): readiness.reported(report)
+        case .readinessReported(let report): if suspendedUntil == nil { readiness.reported(report) }
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text, let isWaiting):
             orderProgressed(job, text, isWaiting: isWaiting)
@@ -180,6 +182,7 @@ public struct Node: Sendable {
         seekCluster()
         seekVerdict()
         callRoll()
+        callOtherVoters()
         askForFreezes()
         boundPromotion()
         failover.repeatFreezeAnswer()
@@ -269,7 +272,9 @@ public struct Node: Sendable {
         case .becameLeader(let term): elected(in: term)
         case .steppedDown(let term, let reason): steppedDown(from: term, reason)
         case .committed(let entry): committed(entry)
-        case .leaseExtended: renewGuard()
+        case .leaseExtended(let sentAt):
+            if armedEpoch != nil { renewals.renewed(sentAt: sentAt, raft.timings, at: now) }
+            renewGuard()
         }
     }
 
@@ -324,10 +329,16 @@ public struct Node: Sendable {
         fence.reported(report)
         postgres.guardChanged(isAlive: report.isPostgresAlive)
         drive(.guardChanged(report.epoch.map { .armed(epoch: $0) } ?? .disarmed))
+        if report.isSuspended, before?.isSuspended != true { suspensionBegan() }
+        if let before, report.epoch == nil { recordExpiry(of: before) }
+        if let before, before.isSuspended, !report.isSuspended, report.epoch != nil {
+            woke(after: before.deadline)
+        }
         if before?.isPostgresAlive != false, !report.isPostgresAlive {
             postgresDied(report, wasSeenAlive: before != nil)
         }
         if before == nil { reattach(to: report) }
+        if report.epoch == nil { renewals.guardDisarmed() }
     }
 
     private mutating func guardLost() {
@@ -355,7 +366,7 @@ public struct Node: Sendable {
     }
 
     private mutating func postgresReported(_ report: PostgresReport) {
-        guard postgres.reported(report) else { return }
+        guard !isOfSuspension(report), postgres.reported(report) else { return }
         replay.observe(report, limit: document?.maximumReplayTime)
         // A person has changed a managed setting, so Postgres is configured again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }

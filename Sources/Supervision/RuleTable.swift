@@ -5,6 +5,8 @@ extension Rule {
         // Fencing comes before everything else.
         guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,
         promotionAbandoned, leaseEnding, disarmTheDead,
+        // A suspended primary is killed, or confirmed by a later term.
+        suspendedKill, suspendedCampaign, suspendedResume, wake, suspended,
         // A primary that hangs, is slow to start or stop, or cannot write its state file, makes way.
         hungFence, abandonRecovery, abandonOrphans, halfStopped, switchoverKill, doomedRelease,
         unprovenDeath, unwrittenRelease, unwrittenHandover,

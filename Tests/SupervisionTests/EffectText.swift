@@ -8,8 +8,9 @@ enum EffectText {
         switch effect {
         case .persist, .storePromise, .connect: nil
         case .send(let envelope, let to): line(envelope).map { "→ \(text(to)): \($0)" }
-        case .armGuard(let epoch, let deadline):
+        case .armGuard(let epoch, let deadline, let suspends):
             "guard: arm epoch \(epoch) for \((deadline - now).milliseconds) ms"
+                + (suspends ? ", then suspend" : "")
         case .disarmGuard(let epoch): "guard: disarm epoch \(epoch)"
         case .killPostgres(let reason): "guard: kill, \(reason)"
         case .postgres(_, let order): "postgres: \(text(order))"

@@ -172,6 +172,7 @@ extension Stage {
             connectionSilence: try command["session"].map(words.duration) ?? .zero,
             storageSilence: try command["disk"].map(words.duration) ?? .zero,
             storageError: command["error"].map(spaced), advice: command["advice"].map(spaced))
+        report.syncMilliseconds = try words.optional("sync-ms")
         report.walFreeBytes = try words.optional("free").map { (megabytes: UInt64) in megabytes << 20 }
         report.disk = try words.optional("full").map { (percent: UInt64) in
             DiskUse(path: "/data", usedBytes: percent << 30, freeBytes: (100 - percent) << 30)

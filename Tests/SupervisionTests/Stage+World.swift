@@ -26,14 +26,20 @@ struct LeaderWord {
 extension Stage {
     // MARK: the guard
 
-    func arm(_ epoch: Term, _ deadline: Instant) {
+    func arm(_ epoch: Term, _ deadline: Instant, suspends: Bool) {
         guard !isGuardManual, var report = guardian, epoch > report.highestDisarmed,
             epoch >= report.epoch ?? 0
         else { return }
-        guard report.epoch != epoch || deadline > report.deadline else { return }
         report.deadline = report.epoch == epoch ? max(report.deadline, deadline) : deadline
-        report.epoch = epoch
-        tellGuard(report)
+        (report.epoch, report.isSuspended) = (epoch, false)
+        report.suspensionEnd = suspends ? report.deadline + Timings.suspension : nil
+        if report != guardian { tellGuard(report) }
+    }
+
+    func expire() {
+        guard var report = guardian, now < report.suspensionEnd ?? now else { return kill() }
+        (report.isSuspended, report.highestDisarmed) = (true, report.epoch ?? 0)
+        if report != guardian { tellGuard(report) }
     }
 
     func disarm(_ epoch: Term) {
@@ -47,7 +53,7 @@ extension Stage {
         guard !isGuardManual, var report = guardian, report.isPostgresAlive else { return }
         report.isPostgresAlive = arePostgresProcessesStuck
         report.highestDisarmed = max(report.highestDisarmed, report.epoch ?? 0)
-        report.epoch = nil
+        (report.epoch, report.suspensionEnd, report.isSuspended) = (nil, nil, false)
         tellGuard(report)
     }
 
@@ -204,7 +210,7 @@ extension Stage {
         case .postgres(_, .follow):
             expect(postgres.gate == .open || postgres.settled != nil, "follows without knowing its own end")
         case .send(let envelope, _): judge(envelope)
-        case .armGuard(_, let deadline):
+        case .armGuard(_, let deadline, _):
             let limit = node.raft.leaseEnd.map { $0 - node.raft.timings.killMargin }
             expect(limit.map { deadline <= $0 } ?? false, "the guard is armed past the lease")
         case .disarmGuard:

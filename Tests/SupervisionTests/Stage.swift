@@ -17,7 +17,7 @@ import Testing
 ///   with changes to the document as in `start`
 /// - `peer b answers [streaming] [at=] [votes-elsewhere] [revision=2] [certificate=own]`, `peer b silent`;
 ///   `lead` waits until this node leads
-/// - `guard alive|dead [armed=4] [for=700ms] [spent=3] [doomed]`, `guard lost`, `guard manual`
+/// - `guard alive|dead [armed=4] [for=700ms] [spent=3] [doomed] [killed]`, `guard lost`, `guard manual`
 /// - `roll-call b`, and the answer to ours: `untouched b [caller=5] [index=1] [elsewhere]`
 /// - `mode=quorum copies=a,b,c [need=1] [copies-next=a,b] [floor=1]` in `start` and `hear`: the durability
 /// - `write passed|failed|hangs` the write probe of a primary, which else passes
@@ -35,7 +35,8 @@ import Testing
 /// - `reload [setting=…]` with settings as in `start`; `sample [failing]` for the health checks,
 ///   `checks` what they answer
 /// - `switchover [to=]`, `stop`, `signal`, `disk slow|fast`, `run 500ms [hearing]`, `show`, `explain`
-/// - `start … [follows-source] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at the source
+/// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
+///   the source
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()
@@ -160,7 +161,7 @@ final class Stage {
         case .persist(let state, let token):
             writes.append((state, token))
             if !isDiskSlow { finishWrites() }
-        case .armGuard(let epoch, let deadline): arm(epoch, deadline)
+        case .armGuard(let epoch, let deadline, let suspends): arm(epoch, deadline, suspends: suspends)
         case .disarmGuard(let epoch): disarm(epoch)
         case .killPostgres: kill()
         case .postgres(let job, let order): orders.append((job, order))
@@ -182,7 +183,7 @@ final class Stage {
         while now < end, !isDone() {
             var next = min(end, node?.nextWake ?? end)
             if let guardian, guardian.epoch != nil, guardian.isPostgresAlive {
-                next = min(next, max(guardian.deadline, now))
+                next = min(next, max(guardian.isSuspended ? end : guardian.deadline, now))
             }
             if hearing, let word { next = min(next, max(word.repeatAt, now)) }
             now = next == now ? now + .milliseconds(1) : next
@@ -190,7 +191,7 @@ final class Stage {
             if let guardian, guardian.epoch != nil, guardian.isPostgresAlive, guardian.deadline <= now,
                 !isGuardManual
             {
-                kill()
+                expire()
             }
             let isProbed = !areWritesManual && node?.wantsWriteProbe ?? false
             feed(isProbed ? .writeProbed(now) : .tick)

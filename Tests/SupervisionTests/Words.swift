@@ -111,6 +111,7 @@ struct Words {
         addOrigins(to: &document)
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
+        if command.has("suspends") { document.suspendsPrimary = true }
         if command.has("paused") { document.pause = Pause(since: .none) }
         for gone in names("removed") ?? [] {
             document.removed.append(RemovedMember(id: gone, instance: "\(gone)#1", incarnation: 1))
@@ -362,6 +363,7 @@ struct Words {
         report.unprotectedSlots = command["unprotected"].map { [$0] }
         report.heardSlots = command["heard-slots"].flatMap { UInt64($0) }
         report.asksToLoadSlots = command.has("asks-to-load") ? true : nil
+        report.syncMilliseconds = try optional("sync-ms")
         report.replayed = try command["replayed"].map(position)?.lsn
         report.diskPercent = try optional("full")
         report.isProgressing = command.has("progressing") ? true : nil

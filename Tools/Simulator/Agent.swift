@@ -155,7 +155,7 @@ final class Agent {
     private func watchHealth(after delay: Duration) {
         world.schedule.add(after: delay, for: process) { [self] in
             let postgres = machine.postgres
-            if postgres.server != nil, !postgres.hangs { answeredAt = machine.now }
+            if postgres.server != nil, !postgres.hangs, !postgres.isHalted { answeredAt = machine.now }
             if postgres.server != nil, !machine.doesStorageHang { writtenAt = machine.now }
             connectionSilence.look(passed: answeredAt, isExpected: postgres.server != nil, at: machine.now)
             storageSilence.look(
@@ -183,9 +183,9 @@ final class Agent {
             world.observe(.promised(machine, newest))
             promise = newest
         case .send(let envelope, let destination): send(envelope, to: destination)
-        case .armGuard(let epoch, let deadline):
+        case .armGuard(let epoch, let deadline, let suspends):
             world.observe(.arming(machine, epoch: epoch, deadline: deadline))
-            ask(.arm(epoch: epoch, deadline: deadline))
+            ask(.arm(epoch: epoch, deadline: deadline, suspends: suspends))
         case .disarmGuard(let epoch): ask(.disarm(epoch: epoch))
         case .killPostgres(let reason): killPostgres(reason)
         case .postgres(let job, let order):

@@ -84,6 +84,12 @@ final class Faults {
         case .changeSecurity: changeSecurity()
         case .upgrade: upgrade()
         case .breakArchive: world.archive.failsUntil = world.now + spell() * 4
+        case .cutEverything: cut(world.machines.flatMap { pairs(of: [$0], both: false) })
+        case .pauseStandbys:
+            let length = spell()
+            for machine in world.machines where machine.hardware.isRunning && !machine.postgres.isWritable {
+                pause(machine, clockToo: false, for: length)
+            }
         case .putBack: putBack()
         case .makeUnready: makeUnready()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
@@ -199,10 +205,10 @@ final class Faults {
         }
     }
 
-    private func pause(_ machine: Machine, clockToo: Bool) {
+    private func pause(_ machine: Machine, clockToo: Bool, for length: Duration? = nil) {
         let life = machine.hardware.life
         machine.pause(clockToo: clockToo)
-        later(spell()) {
+        later(length ?? spell()) {
             guard machine.hardware.isAlive, machine.hardware.life == life else { return }
             machine.resume(clockToo: clockToo)
         }

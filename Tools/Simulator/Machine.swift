@@ -166,6 +166,7 @@ final class Machine {
         for process in processes {
             while process.isPaused { world.schedule.resume(process) }
         }
+        if postgres.isHalted { postgres.postmaster.pause() }
     }
 
     private var processes: [Process] { [hardware, guardian.process, postgres.postmaster, agent.process] }

@@ -20,6 +20,8 @@ enum Observation {
     case promised(Machine, Promise)
     case arming(Machine, epoch: Term, deadline: Instant)
     case guardArmed(Machine, Term)
+    case suspended(Machine)
+    case woken(Machine, Term)
     case ordered(Machine, PostgresOrder)
     /// The first byte is about to be changed.
     case rewinding(Machine, from: Machine, Divergence)
@@ -55,7 +57,7 @@ extension Observation {
         case .sent, .delivered: .message
         case .persisting, .persisted: .write
         case .promised: .promise
-        case .arming, .guardArmed: .arming
+        case .arming, .guardArmed, .suspended, .woken: .arming
         case .ordered, .rewinding: .order
         case .promoted, .forkedTimeline, .receivedForeignBytes, .streamBegan: .history
         case .flushed: .flush
@@ -94,7 +96,7 @@ enum Checkers {
         [
             LeaderChecker(), RegisterChecker(), DurableChecker(), SingleWriterChecker(), RouteChecker(),
             GuardChecker(), HistoryChecker(), PromotionChecker(), FreezeChecker(), OrderChecker(),
-            VoteChecker(),
+            VoteChecker(), SuspensionChecker(),
             LeaseChecker(), FoundingChecker(), ConductChecker(), PauseChecker(), DurabilityChecker(),
             RegionChecker(), StandbyChecker(), SecretChecker(), ReleaseChecker(), UpgradeChecker(),
         ]

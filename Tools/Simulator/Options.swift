@@ -39,13 +39,14 @@ public struct Options: Hashable, Sendable {
         case breakArchive
         case upgrade
         case makeUnready
+        case cutEverything, pauseStandbys
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
             [
                 .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
-                .upgrade, .makeUnready,
+                .upgrade, .makeUnready, .cutEverything, .pauseStandbys,
             ]
             .contains(self)
         }
@@ -112,6 +113,12 @@ public struct Options: Hashable, Sendable {
     public var hangFailover = false
     /// The guards tell when killed processes only wait for the kernel. Those of release 0.2 do not.
     public var guardsTellDoom = true
+    /// `lease_expiry = suspend`.
+    public var suspendsPrimary = false
+    /// The guards of release 0.4 kill instead.
+    public var guardsSuspend = true
+    /// How often a suspension meets a fork, and how often a stray SIGCONT.
+    public var suspensionMishaps = 0.0
     /// The value of `tls` that the cluster is bootstrapped with.
     public var beginsWithTLS = true
     /// Whether primaries archive their WAL.
@@ -176,7 +183,18 @@ extension Options {
         options.drawUpgrades(seed: seed)
         options.drawReadiness(seed: seed)
         options.drawBulks(seed: seed)
+        options.drawSuspension(seed: seed)
         return options
+    }
+
+    private mutating func drawSuspension(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5355_5350)
+        (suspendsPrimary, guardsSuspend) = (random.chance(0.8), guardsTellDoom)
+        suspensionMishaps = random.chance(0.5) ? 0.3 : 0
+        guard faultInterval != nil, random.chance(0.4) else { return }
+        for fault in [Fault.cutEverything, .pauseStandbys] {
+            faults[fault] = Int.random(in: 2...12, using: &random)
+        }
     }
 
     private mutating func drawZones(seed: UInt64) {

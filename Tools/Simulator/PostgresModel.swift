@@ -84,6 +84,8 @@ final class PostgresModel {
     private(set) var isStuck = false
     /// The postmaster takes nobody in; the sessions that are there go on.
     var hangs = false
+    /// The guard has stopped all its processes.
+    private(set) var isHalted = false
     private(set) var promotionBegan = WorldTime.zero
     var connectAttempt = 0
     var ruleVersion = 0
@@ -109,7 +111,7 @@ final class PostgresModel {
     var isWritable: Bool { server?.phase == .primary }
     /// A primary whose commits do not wait for a name that nobody bears.
     var canAcknowledge: Bool {
-        isWritable && (server?.rule != .placeholder || acknowledgesAlone)
+        isWritable && !isHalted && (server?.rule != .placeholder || acknowledgesAlone)
     }
     /// The stricter reading for the single writer: until the last process is gone it might.
     var mightAcknowledge: Bool { canAcknowledge || diesAsWriter }
@@ -173,6 +175,19 @@ final class PostgresModel {
         connectUpstream(after: .milliseconds(10))
     }
 
+    func halt() {
+        guard server != nil, !isHalted else { return }
+        isHalted = true
+        postmaster.pause()
+    }
+
+    func unhalt() {
+        guard isHalted else { return }
+        isHalted = false
+        world.schedule.resume(postmaster)
+        world.writersMayHaveChanged(machine)
+    }
+
     /// Every process is killed; proof of death follows when the last one is gone.
     func kill() {
         guard server != nil else { return }
@@ -181,6 +196,7 @@ final class PostgresModel {
         isDying = true
         closeStreams()
         postmaster.die()
+        unhalt()
         world.writersMayHaveChanged(machine)
         let delay = .milliseconds(1) + world.random.duration(upTo: world.options.killTime)
         world.schedule.add(after: delay, for: machine.hardware) { [self] in reap() }
@@ -219,7 +235,7 @@ final class PostgresModel {
     /// The machine lost its power.
     func vanish() {
         syncsUntil = .zero
-        isStuck = false
+        (isStuck, isHalted) = (false, false)
         server = nil
         isDying = false
         diesAsWriter = false
@@ -230,6 +246,7 @@ final class PostgresModel {
     /// Fast stop: sessions end at once, then the standbys get the rest, but for those of these names.
     func beginStop(bound: Duration, leavingBehind names: [String]) {
         guard let phase = server?.phase, phase != .stopping else { return }
+        if machine.guardian.isSuspended { return machine.guardian.fence("it is to be stopped") }
         if phase == .primary { append(WriteAheadLog.checkpointBytes, write: nil) }
         if phase == .primary { syncsUntil = world.now + beginCheckpoint() }
         server?.phase = .stopping
@@ -251,8 +268,7 @@ final class PostgresModel {
         world.schedule.add(after: least, for: postmaster) { look() }
         world.schedule.add(at: began + bound, for: machine.guardian.process) { [self] in
             guard server?.phase == .stopping else { return }
-            machine.guardian.handle(.kill(reason: "the stop is out of time"))
-            machine.agent.hearGuard(machine.guardian.report)
+            machine.guardian.fence("the stop is out of time")
         }
     }
 

@@ -28,6 +28,8 @@ public struct Simulation: Hashable, Sendable {
         public var clones: Int
         public var rewinds: Int
         public var putBacks: Int
+        public var suspensions: Int
+        public var wakings: Int
         /// The trace's newest lines, when it was kept.
         public var traceTail: [String] = []
         public var digest: StepDigest?
@@ -65,7 +67,8 @@ public struct Simulation: Hashable, Sendable {
             faults: faults.count, promotions: world.tally.promotions,
             acknowledgedWrites: world.clients.acknowledged, lostWrites: world.tally.lostWrites,
             clones: world.tally.clones, rewinds: world.tally.rewinds,
-            putBacks: world.tally.putBacks,
+            putBacks: world.tally.putBacks, suspensions: world.tally.suspensions,
+            wakings: world.tally.wakings,
             traceTail: trace.newest, digest: world.digest)
     }
 

@@ -114,6 +114,7 @@ final class World {
         settings.drainTimeout = .milliseconds(300)
         settings.hangFailover = options.hangFailover
         settings.initial.mode = options.synchronousMode
+        settings.initial.suspendsPrimary = options.suspendsPrimary
         settings.syncDrop = options.syncDrop
         settings.cascadesByRegion = options.hasRelays
         settings.synchronousRegions = options.countsFarCopies ? ["north"] : []
@@ -190,6 +191,8 @@ final class World {
         /// The most that were under way at one time.
         var clonesAtOnce = 0
         var rewinds = 0
+        var suspensions = 0
+        var wakings = 0
         var upgrades = 0
         var rollbacks = 0
         /// Machines whose disk was put back to an older copy.

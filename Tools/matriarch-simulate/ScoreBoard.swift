@@ -16,6 +16,8 @@ final class ScoreBoard: Sendable {
         var clones = 0
         var rewinds = 0
         var putBacks = 0
+        var suspensions = 0
+        var wakings = 0
     }
 
     private struct State {
@@ -40,6 +42,8 @@ final class ScoreBoard: Sendable {
             state.result.clones += outcome.clones
             state.result.rewinds += outcome.rewinds
             state.result.putBacks += outcome.putBacks
+            state.result.suspensions += outcome.suspensions
+            state.result.wakings += outcome.wakings
             if let violation = outcome.violation {
                 state.result.violations.append(violation)
                 print("FAILED \(violation)")

@@ -141,6 +141,7 @@ enum SimulateCommand {
                 + "\(ratio(result.length, spent) / Int64(plan.jobs)) on each: "
                 + "\(result.events) events, \(result.faults) faults, \(result.promotions) promotions, "
                 + "\(result.putBacks) disks put back, "
+                + "\(result.wakings) of \(result.suspensions) suspended primaries woken, "
                 + "\(result.acknowledgedWrites) writes acknowledged, \(result.lostWrites) lost, "
                 + "\(result.rewinds) rewinds, \(result.clones) clones")
         print("\(result.passed) passed, \(result.violations.count) failed")

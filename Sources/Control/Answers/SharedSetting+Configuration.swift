@@ -10,6 +10,7 @@ extension SharedSetting {
     public func read(from configuration: Configuration, into change: inout SettingsChange) {
         switch self {
         case .leaseDuration: change.leaseMilliseconds = configuration.leaseDuration.milliseconds
+        case .leaseExpiry: change.suspendsPrimary = configuration.leaseExpiry == .suspend
         case .synchronousMode: change.mode = configuration.synchronousMode.durability
         case .maximumLagOnFailover: change.maximumLagOnFailover = configuration.maximumLagOnFailover
         case .maximumReplayTime:
@@ -26,6 +27,7 @@ extension SharedSetting {
     func read(from document: ClusterDocument, into configuration: inout Configuration) {
         switch self {
         case .leaseDuration: configuration.leaseDuration = document.lease
+        case .leaseExpiry: configuration.leaseExpiry = document.suspendsPrimary ? .suspend : .stop
         case .synchronousMode: configuration.synchronousMode = SynchronousMode(document.durability.mode)
         case .maximumLagOnFailover: configuration.maximumLagOnFailover = document.maximumLagOnFailover
         case .maximumReplayTime: configuration.maximumReplayTime = document.maximumReplayTime
@@ -45,7 +47,7 @@ extension SharedSetting {
             configuration.leaseDuration = .milliseconds(lease)
         case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
         case .synchronousMode, .maximumLagOnFailover, .maximumReplayTime, .tlsNames, .tuning, .diskReadOnlyAt,
-            .proxySessions:
+            .proxySessions, .leaseExpiry:
             break
         }
     }

@@ -32,7 +32,7 @@ public struct Story: Hashable, Codable, Sendable {
 
     /// The failure that cost the former primary its role, as its own events describe it.
     private var failure: String? {
-        let kinds: [EventKind] = [.postgresHung, .stateUnwritten, .postgresEnded, .stopping]
+        let kinds: [EventKind] = [.postgresHung, .stateUnwritten, .postgresEnded, .fenced, .stopping]
         let told = events.filter { $0.node == former || $0.node == opening.node }
         return kinds.lazy.compactMap { kind in told.last { $0.isOf(kind) }?.text }.first
     }

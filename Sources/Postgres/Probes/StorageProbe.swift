@@ -6,6 +6,7 @@ public import Platform
 public final class StorageProbe: Sendable {
     /// The time between the starts of two probes.
     public static let interval = Duration.seconds(1)
+    private static let window = 21
 
     public struct Finding: Hashable, Sendable {
         /// When the newest probe that passed had begun.
@@ -14,6 +15,11 @@ public final class StorageProbe: Sendable {
         public var error: String?
         public var freeBytes: UInt64?
         public var segmentBytes: UInt64?
+        /// Of the newest writes, oldest first.
+        fileprivate var times: [Duration] = []
+
+        /// Their median, which the syncs of one checkpoint do not move.
+        public var usualTime: Duration? { times.count < window ? nil : times.sorted()[window / 2] }
     }
 
     private let instance: PostgresInstance
@@ -44,6 +50,7 @@ public final class StorageProbe: Sendable {
         if isWanted {
             do throws(SystemError) {
                 try write()
+                found.times = found.times.suffix(Self.window - 1) + [began.elapsed]
                 found.passedAt = began
             } catch {
                 // The disk is full or the directory is gone. Neither is a hung disk.

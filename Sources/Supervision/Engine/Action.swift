@@ -9,6 +9,8 @@ enum Action: Hashable, Sendable {
     case kill(String)
     case arm
     case disarm
+    /// Stand for a later term at once, for the sake of a suspended Postgres.
+    case campaign
     indirect case write(DataRecord)
     /// Record that the data is to be cloned again or rewound, and report the reason.
     indirect case giveUp(DataRecord, String)
@@ -66,6 +68,7 @@ extension Node {
         case .offerSwitchover(let document, let text): return offerSwitchover(document, text)
         case .restartToRepair: restartToRepair()
         case .switchOverToRepair(let successor): return switchOverToRepair(to: successor)
+        case .campaign: campaignToWake()
         case .closeClients: closeClients()
         case .markSwitchoverStopped: switchover.postgresStopped()
         case .abandonSwitchover(let reason): abandonSwitchover(because: reason)

@@ -15,6 +15,8 @@ final class DocumentView: Sendable {
     let isPrimaryMine: Bool
     let lineage: Lineage?
     let hasOpenLineage: Bool
+    let waitsForStandby: Bool
+    let maySuspendPrimary: Bool
     /// The physical slots that this member keeps: one for each other data member, sorted.
     let slots: [String]
     let asPrimary: ManagedConfiguration?
@@ -51,6 +53,8 @@ final class DocumentView: Sendable {
         isPrimaryMine = mine != nil && document?.primary?.member == me && hasBeenPrimary
         lineage = document?.currentLineage
         hasOpenLineage = document?.hasOpenPrimary ?? false
+        waitsForStandby = document?.durability.waitsForStandby ?? false
+        maySuspendPrimary = document?.maySuspendPrimary ?? false
         slots = others.map(\.slotName).sorted()
         asPrimary = document?.configuration(of: me, slots: slots, isPrimary: true)
         asStandby = document?.configuration(of: me, slots: slots, isPrimary: false)

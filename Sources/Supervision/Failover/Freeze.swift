@@ -86,7 +86,7 @@ extension Node {
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }
         if document.primary?.member == me, document.primary?.epoch == raft.term { return false }
-        if isGoingOn { return false }
+        if isGoingOn || suspendedUntil != nil { return false }
         return postgres.report != nil && !mayResume && !canReopen
     }
 

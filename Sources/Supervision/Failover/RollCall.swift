@@ -26,7 +26,7 @@ extension Node {
         var called: Set<MemberID> = []
         for slot in [accepted, document] {
             let sets = slot.durability.syncSets
-            guard slot.durability.isQuorum, sets.allSatisfy({ $0.acknowledgements > 0 }),
+            guard slot.durability.waitsForStandby,
                 let primary = slot.primary?.member
             else { return nil }
             called.formUnion(slot.voters.all + sets.flatMap(\.members) + [primary])

@@ -11,10 +11,14 @@ struct Fence: Sendable {
     /// Nil while the guard does not answer.
     private(set) var report: GuardReport?
     private(set) var lostAt: Instant?
-    /// When the agent began to kill the local Postgres, while that is still alive.
+    /// When the killing of the local Postgres began, while that is still alive.
     private(set) var killingSince: Instant?
     /// The newest term in which this member led and was overtaken by a later one.
     private(set) var overthrownTerm: Term = 0
+    /// When a suspended Postgres was last woken.
+    private(set) var wokeAt: Instant?
+    /// The guard was last asked to suspend Postgres at the deadline.
+    private(set) var suspends = false
     private var armAskedAt: Instant?
     private var disarmAskedAt: Instant?
     private var killAskedAt: Instant?
@@ -26,14 +30,21 @@ struct Fence: Sendable {
         report = nil
     }
 
+    mutating func killBegan(at now: Instant) { killingSince = killingSince ?? now }
     mutating func postgresIsGone() { killingSince = nil }
     mutating func overthrown(in term: Term) { overthrownTerm = max(overthrownTerm, term) }
+    mutating func woke(at now: Instant) { wokeAt = now }
+
+    mutating func renew(epoch: Term, until deadline: Instant, suspends: Bool) -> NodeEffect {
+        self.suspends = suspends
+        return .armGuard(epoch: epoch, deadline: deadline, suspends: suspends)
+    }
 
     // Each request returns nil when the guard was asked the same a moment ago.
 
-    mutating func arm(epoch: Term, until deadline: Instant, at now: Instant) -> NodeEffect? {
+    mutating func arm(epoch: Term, until deadline: Instant, suspends: Bool, at now: Instant) -> NodeEffect? {
         guard Self.takeTurn(&armAskedAt, every: Self.armInterval, at: now) else { return nil }
-        return .armGuard(epoch: epoch, deadline: deadline)
+        return renew(epoch: epoch, until: deadline, suspends: suspends)
     }
 
     mutating func disarm(at now: Instant) -> NodeEffect? {
@@ -46,7 +57,7 @@ struct Fence: Sendable {
 
     mutating func kill(because reason: String, at now: Instant) -> NodeEffect? {
         guard Self.takeTurn(&killAskedAt, every: Self.killInterval, at: now) else { return nil }
-        killingSince = killingSince ?? now
+        killBegan(at: now)
         return .killPostgres(reason: reason)
     }
 

@@ -155,9 +155,15 @@ extension Node {
     /// Moves the guard's deadline to the end of the renewed lease, less the kill margin.
     mutating func renewGuard() {
         guard let guardReport = fence.report, guardReport.epoch == raft.term, isLeader, !switchover.isStopped,
-            let deadline = guardDeadline, deadline > guardReport.deadline
+            let deadline = guardDeadline, !guardReport.isSuspended,
+            deadline > guardReport.deadline || maySuspend != fence.suspends
         else { return }
-        emit(.armGuard(epoch: raft.term, deadline: deadline))
+        emit(fence.renew(epoch: raft.term, until: deadline, suspends: maySuspend))
+    }
+
+    /// Tells the guard at once when it may no longer suspend: the next renewal may never come.
+    mutating func updateLeaseExpiry() {
+        if maySuspend != fence.suspends { renewGuard() }
     }
 
     /// When the guard must begin to kill for Postgres to be gone by the lease's end.
@@ -165,7 +171,8 @@ extension Node {
 
     /// When a primary whose lease is not renewed must begin to stop by itself.
     var demotionDue: Instant? {
-        guard let guardReport = fence.report, let epoch = guardReport.epoch, guardReport.isPostgresAlive
+        guard !usesWholeLease, let guardReport = fence.report, let epoch = guardReport.epoch,
+            guardReport.isPostgresAlive, !guardReport.isSuspended
         else {
             return nil
         }
@@ -201,7 +208,9 @@ extension Node {
 
     mutating func arm() {
         guard let deadline = guardDeadline else { return }
-        if let effect = fence.arm(epoch: raft.term, until: deadline, at: now) { emit(effect) }
+        if let effect = fence.arm(epoch: raft.term, until: deadline, suspends: maySuspend, at: now) {
+            emit(effect)
+        }
     }
 
     mutating func disarm() {

@@ -29,7 +29,7 @@ extension Node {
 
     /// Why the local Postgres counts as hung; nil when it works, is only slow, or is not running.
     var hang: String? {
-        guard isAlive else { return nil }
+        guard isAlive, suspendedUntil == nil else { return nil }
         if let hang = storageHang ?? damage { return hang }
         // The poller has waited for half of the default timeout already. A longer one is added to that.
         if postgres.state == .unresponsive,
@@ -38,7 +38,9 @@ extension Node {
             return "Postgres does not answer the agent's session"
                 + (postgres.report?.error.map { ": \($0)" } ?? "")
         }
-        guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout else {
+        guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout,
+            now - (fence.wokeAt ?? .distantPast) >= settings.hangTimeout
+        else {
             return nil
         }
         return "connection attempts to Postgres have hung for \(seconds(silence))"

@@ -29,6 +29,7 @@ struct Health: Sendable {
     /// This standby has received nothing for `streamTimeout` from a primary that is there. Rules read this.
     private(set) var isCutOff = false
     private var streamMissedSince: Instant?
+    private(set) var slowDiskSince: Instant?
 
     mutating func reported(_ report: HealthReport) { self.report = report }
     mutating func sampled(_ sample: CheckSample) { self.sample = sample }
@@ -50,6 +51,10 @@ struct Health: Sendable {
 
     mutating func observe(isUnresponsive: Bool, at now: Instant) {
         unresponsiveSince = isUnresponsive ? unresponsiveSince ?? now : nil
+    }
+
+    mutating func observe(isDiskSlow: Bool, at now: Instant) {
+        slowDiskSince = isDiskSlow ? slowDiskSince ?? now : nil
     }
 
     /// - Parameter isMissed: the standby should stream from a primary that is there, and does not.

@@ -48,8 +48,9 @@ extension Node {
 
     mutating func watchWrites() {
         guard isOpen, let opened = leadership?.primary.openedAt else {
-            if !isResuming { health.writes.primaryClosed() }
-            return
+            if isResuming { return }
+            let goesOn = suspendedUntil != nil || writesSinceBefore
+            return goesOn ? health.writes.primaryInterrupted() : health.writes.primaryClosed()
         }
         if isWritable {
             guard health.writes.isAlarmed else { return }

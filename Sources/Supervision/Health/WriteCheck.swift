@@ -23,5 +23,7 @@ struct WriteCheck: Hashable, Sendable {
 
     mutating func alarmRaised() { isAlarmed = true }
     mutating func alarmCleared() { isAlarmed = false }
+    /// An alarm goes on, and ends when the primary writes again.
+    mutating func primaryInterrupted() { (passed, failure) = (nil, nil) }
     mutating func primaryClosed() { self = WriteCheck() }
 }

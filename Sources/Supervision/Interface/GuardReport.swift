@@ -16,6 +16,10 @@ public struct GuardReport: Hashable, Codable, Sendable {
     public var wasKilled = false
     /// Postgres is alive, but every process of it has SIGKILL pending and never runs its own code again.
     public var isDoomed = false
+    /// When a Postgres that is suspended at the deadline is killed; nil if it is killed at the deadline.
+    public var suspensionEnd: Instant?
+    /// The guard has stopped all processes. The epoch counts as armed, and can't be renewed.
+    public var isSuspended = false
 
     public init(
         epoch: Term?, deadline: Instant, highestDisarmed: Term, isPostgresAlive: Bool,

@@ -9,6 +9,8 @@ public struct HealthReport: Hashable, Codable, Sendable {
     public var connectionSilence: Duration
     /// For how long no write to the WAL disk was seen to complete.
     public var storageSilence: Duration
+    /// The median time of the last writes to the WAL disk; nil until there were enough.
+    public var syncMilliseconds: Int64?
     /// The disk's error, when writes fail rather than hang.
     public var storageError: String?
     /// Postgres answers but is misconfigured: what is wrong and what to do, as text.

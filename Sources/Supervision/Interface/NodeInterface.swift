@@ -36,7 +36,8 @@ public enum NodeEffect: Hashable, Sendable {
     case storePromise(Promise)
     case send(Envelope, to: Destination)
     /// Allow a primary under this epoch until the deadline (arms, or renews when armed for it already).
-    case armGuard(epoch: Term, deadline: Instant)
+    /// Then Postgres is suspended or killed. A later epoch wakes a suspended one.
+    case armGuard(epoch: Term, deadline: Instant, suspends: Bool = false)
     /// Forbid a primary; only when Postgres is dead or in recovery.
     case disarmGuard(epoch: Term)
     /// Kill Postgres and every backend now.

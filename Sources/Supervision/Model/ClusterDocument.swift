@@ -64,6 +64,8 @@ public struct ClusterDocument: RegisterDocument {
         var keepsOperatorPassword: Bool?
         /// Nil is the default, and 0 is off.
         var maximumReplayMilliseconds: Int64?
+        /// Nil while `lease_expiry` is stop.
+        var suspendsPrimary: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -273,6 +275,10 @@ public struct ClusterDocument: RegisterDocument {
             let isDefault = newValue == Self.usualReplayTime
             cell[0].maximumReplayMilliseconds = isDefault ? nil : newValue?.milliseconds ?? 0
         }
+    }
+    public var suspendsPrimary: Bool {
+        get { cell[0].suspendsPrimary ?? false }
+        set { cell[0].suspendsPrimary = newValue ? true : nil }
     }
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? {

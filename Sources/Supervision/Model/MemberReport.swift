@@ -44,6 +44,8 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var walFreeBytes: UInt64?
     /// `DiskUse.percent` of the member's fullest disk; nil when unknown.
     public var diskPercent: Int?
+    /// See `HealthReport.syncMilliseconds`.
+    public var syncMilliseconds: Int64?
     /// See `DiskUse.holdsReplacedData`.
     public var holdsReplacedData: Bool?
     /// Logical slots of the primary that would be lost if this member led now; nil when none would.

@@ -69,14 +69,18 @@ extension Node {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
             !isOverthrown, !isHeldForUpgrade, !holdsOtherSystem,
-            let lineage = view.lineage, !switchover.isRunning, leadership?.primary.diedAt == nil,
-            // The previous agent had let clients in.
-            case .primary(let opened) = store.data.intent, opened >= lineage.epoch
+            let lineage = view.lineage, !switchover.isRunning, leadership?.primary.diedAt == nil, wasOpened
         else { return false }
         let mayRun = postgres.report == nil || postgres.state == .primary
         let isOlder = epoch < raft.term || !isLeader || leadership?.primary.isResumed == true
         return guardReport.isPostgresAlive && now < guardReport.deadline && mayRun && isOlder
             && epoch >= lineage.epoch
+    }
+
+    /// This agent or a previous one has let clients in on the current timeline.
+    var wasOpened: Bool {
+        guard case .primary(let opened) = store.data.intent else { return false }
+        return opened >= view.lineage?.epoch ?? .max
     }
 
     /// The primary's slots, roles and settings follow the document. Clients may still have to wait for

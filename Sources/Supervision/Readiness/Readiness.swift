@@ -34,7 +34,8 @@ struct Readiness: Sendable {
     /// Why the member is not ready: its own faults, and what the others have found of it.
     private(set) var verdict: [ReadinessFault] = []
     private(set) var changedAt: Instant?
-    private var diedAt: Instant?
+    /// When Postgres last ended or was woken.
+    private var interruptedAt: Instant?
     private var faultySince: Instant?
     private var repairableSince: Instant?
     private var lastRepair: (at: Instant, wait: Duration)?
@@ -70,16 +71,17 @@ struct Readiness: Sendable {
 
     /// A round that began before Postgres ended says nothing of the next one.
     mutating func reported(_ new: ReadinessReport) {
-        if let diedAt, new.takenAt <= diedAt { return }
+        if let interruptedAt, new.takenAt <= interruptedAt { return }
         (report, found) = (new, new.faults)
     }
 
     mutating func postgresDied(at now: Instant) {
-        (report, diedAt, changedAt) = (nil, now, now)
+        (report, interruptedAt, changedAt) = (nil, now, now)
         let hadOtherPrograms = found?.contains { $0.isOf(.programs) } == true
         found?.removeAll { $0.restartRepairs == true || hadOtherPrograms && $0.isOf(.libraries) }
     }
 
+    mutating func postgresWoke(at now: Instant) { (interruptedAt, changedAt) = (now, now) }
     mutating func postgresConfigured(at now: Instant) { changedAt = now }
 
     mutating func judged(_ faults: [ReadinessFault], at now: Instant) {

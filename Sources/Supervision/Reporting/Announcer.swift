@@ -22,7 +22,7 @@ struct Announcer: Sendable {
     /// Conditions for which one event says that they began, and for some another that they ended.
     enum Alarm {
         case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused, diskFilling, diskReadOnly
-        case sourceFails, workStalled
+        case sourceFails, workStalled, diskSlow
     }
 
     private var route: Route?

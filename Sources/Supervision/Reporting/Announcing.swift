@@ -4,11 +4,13 @@ import Consensus
 extension Node {
     mutating func announce() {
         noteOpening()
+        updateLeaseExpiry()
         noteFollowing()
         watchWrites()
         watchHealth()
         watchReadiness()
         tellOfDiskSpace()
+        watchDiskSpeed()
         watchStream()
         watchSlowWork()
         rejoin.observe(store.data.state)

@@ -42,6 +42,7 @@ extension Node {
         report.rule = decision.rule
         report.walFreeBytes = health.report?.walFreeBytes
         report.diskPercent = health.report?.disk?.percent
+        report.syncMilliseconds = health.report?.syncMilliseconds
         report.holdsReplacedData = health.report?.disk?.holdsReplacedData
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
         if let job = jobs.foreground, job.order.kind == .clone, !job.isWaiting { report.copying = true }
@@ -94,6 +95,7 @@ extension Node {
             return .failed
         }
         if isStopping, !isAlive { return .stopped }
+        if isSuspended { return .fenced }
         if postgresFailure != nil || namesUnfollowedSource { return .failed }
         switch store.data.state {
         case .cloning: return .cloning

@@ -26,10 +26,10 @@ extension Node {
                     epoch: epoch, host: record.address, port: record.postgresPort,
                     validUntil: guardReport.deadline)
             }
-            if let until = drainsUntil, let epoch = view.lineage?.epoch {
+            if let until = drainsUntil ?? suspendedUntil, let epoch = view.lineage?.epoch {
                 return .stay(
                     epoch: epoch, host: record.address, port: record.postgresPort, until: until,
-                    isSwitchover: true)
+                    isSwitchover: drainsUntil != nil)
             }
         }
         if holdsPrimacy || switchover.isRunning { return .hold(reason: "the primary is not open") }
@@ -61,7 +61,7 @@ extension Node {
     }
 
     /// The route by the primary's last open beacon. New clients may connect for one lease after that beacon,
-    /// and sessions stay for one more, unless another member leads.
+    /// and sessions stay for `sessionGrace`, unless another member leads.
     private func routeElsewhere() -> Route {
         guard let heard = peers.openBeacon, let primary = heard.beacon.primary, primary.member != me,
             let target = document?.member(primary.member),
@@ -79,7 +79,7 @@ extension Node {
         guard raft.leader == nil || raft.leader == primary.member else {
             return .hold(reason: "a failover is under way")
         }
-        var until = heard.at + lease * 2
+        var until = heard.at + lease + max(lease, document?.sessionGrace ?? lease)
         let drain = peers.beacon?.beacon.drainMilliseconds
         if let newest = peers.beacon, let drain { until = newest.at + .milliseconds(drain) }
         guard now < until else { return .hold(reason: "the primary has not been heard for two leases") }

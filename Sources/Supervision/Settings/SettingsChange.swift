@@ -14,6 +14,7 @@ public struct PostgresSetting: Hashable, Codable, Sendable {
 /// An operator's change to the settings that the whole cluster shares. A nil field stays as it is.
 public struct SettingsChange: Hashable, Codable, Sendable {
     public var leaseMilliseconds: Int64?
+    public var suspendsPrimary: Bool?
     public var mode: Durability.Mode?
     public var maximumLagOnFailover: UInt64?
     /// 0 turns it off.

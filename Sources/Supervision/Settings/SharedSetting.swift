@@ -5,6 +5,7 @@ import Consensus
 /// Every switch over these cases is exhaustive, so the compiler lists what a new one needs.
 public enum SharedSetting: String, CaseIterable, Sendable {
     case leaseDuration = "lease_duration"
+    case leaseExpiry = "lease_expiry"
     case synchronousMode = "synchronous_mode"
     case maximumLagOnFailover = "maximum_lag_on_failover"
     case maximumReplayTime = "maximum_replay_time"
@@ -20,6 +21,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     public func isChanged(by change: SettingsChange) -> Bool {
         switch self {
         case .leaseDuration: change.leaseMilliseconds != nil
+        case .leaseExpiry: change.suspendsPrimary != nil
         case .synchronousMode: change.mode != nil
         case .maximumLagOnFailover: change.maximumLagOnFailover != nil
         case .maximumReplayTime: change.maximumReplayMilliseconds != nil
@@ -36,6 +38,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .leaseDuration:
             guard let lease = change.leaseMilliseconds else { return }
             document.wantedLeaseMilliseconds = lease == document.leaseMilliseconds ? nil : lease
+        case .leaseExpiry: document.suspendsPrimary = change.suspendsPrimary ?? document.suspendsPrimary
         case .synchronousMode:
             if let mode = change.mode { document = document.changing(mode, by: leader.member.id) }
         case .maximumLagOnFailover:
@@ -59,6 +62,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     func text(in document: ClusterDocument) -> String {
         switch self {
         case .leaseDuration: "\(document.wantedLeaseMilliseconds ?? document.leaseMilliseconds) ms"
+        case .leaseExpiry: document.suspendsPrimary ? "suspend" : "stop"
         case .synchronousMode: document.durability.mode.rawValue
         case .maximumLagOnFailover: "\(document.maximumLagOnFailover) bytes"
         case .maximumReplayTime: document.maximumReplayTime.map { "\($0.milliseconds) ms" } ?? "off"

@@ -41,6 +41,8 @@ public struct Durability: Hashable, Codable, Sendable {
 
     /// Whether an acknowledged commit must survive.
     public var isQuorum: Bool { mode == .quorum || mode == .quorumStrict }
+    /// No commit is acknowledged before a standby has it.
+    var waitsForStandby: Bool { isQuorum && current.acknowledgements > 0 && target.acknowledgements > 0 }
     public var isJoint: Bool { next != nil }
     /// A promotion must satisfy each of these sets.
     public var syncSets: [SyncSet] { next.map { [current, $0] } ?? [current] }

@@ -158,7 +158,9 @@ extension Node {
     }
 
     private var isShortOfStandbys: Bool {
-        guard keepsSyncStandbys, let syncSet = document?.durability.target else { return false }
+        // Without a majority no standby can be dropped, and they get their time when it is back.
+        guard keepsSyncStandbys, !renewals.isOverdue(at: now), let syncSet = document?.durability.target
+        else { return false }
         return syncSet.members.count { $0 != me && isConnected($0) } < syncSet.acknowledgements
     }
 
@@ -175,7 +177,7 @@ extension Node {
 
     private func wasHeard(_ member: MemberID) -> Bool {
         let last = report(of: member)?.at ?? leadership?.roll.listensSince(member) ?? now
-        return now - last < settings.syncDrop
+        return now - max(last, renewals.steadySince) < settings.syncDrop
     }
 
     /// Whether the synchronous set must shrink to the primary alone.

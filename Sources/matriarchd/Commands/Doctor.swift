@@ -46,7 +46,7 @@ final class Doctor {
         let own = lines.first { $0.name == name }
         let checks = own.map { CheckFindings.of(node.checks, member: $0, at: BootClock.now()) } ?? []
         let known =
-            checks + LinkFindings(node: node, network: network).findings
+            checks + node.findings + LinkFindings(node: node, network: network).findings
             + ProxyFindings.of(configuration, node.document?.security)
         let conclude = { (found: [Finding]?) in
             done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })

@@ -9,10 +9,17 @@ final class EnvelopeSender {
     private let network: PeerNetwork
     /// A heartbeat is the same for all peers, so it is encoded once.
     private var lastSent: (envelope: Envelope, frame: [UInt8])?
+    /// The last heartbeat or request for a vote to each urgent peer. A new link need not wait for the next.
+    private var urgent: [String: [UInt8]] = [:]
 
     init(node: any NodeView, network: PeerNetwork) {
         self.node = node
         self.network = network
+    }
+
+    func linked(to peer: String) {
+        guard let frame = urgent.removeValue(forKey: peer), network.urgentPeers.contains(peer) else { return }
+        network.send(frame, to: .name(peer))
     }
 
     func send(_ envelope: Envelope, to destination: Destination) {
@@ -27,6 +34,11 @@ final class EnvelopeSender {
         guard let frame = lastSent?.frame else { return }
         switch destination {
         case .member(let member):
+            switch envelope.body {
+            case .consensus(.append), .consensus(.preVote), .consensus(.vote):
+                urgent[member.name] = network.urgentPeers.contains(member.name) ? frame : nil
+            default: break
+            }
             network.send(frame, to: .name(member.name), coalescing: envelope.coalescing)
         case .channel(let channel):
             network.answer(frame, on: ConnectionID(channel), coalescing: envelope.coalescing)

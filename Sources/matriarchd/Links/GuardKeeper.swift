@@ -49,13 +49,15 @@ final class GuardKeeper {
 
     // MARK: what the node asks for
 
-    /// - Parameter timeout: the cluster's demote margin, which may differ from that of the local settings.
-    func arm(epoch: Term, deadline: Instant, timeout: Duration) {
-        self.timeout = timeout
+    /// - Parameter timings: the cluster's, which may differ from those of the local settings.
+    func arm(epoch: Term, deadline: Instant, suspends: Bool, timings: Timings) {
+        timeout = timings.demoteMargin
+        let expiry: GuardRequest.Expiry =
+            suspends ? .suspend(within: timings.timeToSuspend, for: Timings.suspension) : .kill
         let request: GuardRequest =
             known?.epoch == epoch
-            ? .renew(epoch: epoch, deadline: deadline)
-            : .arm(epoch: epoch, deadline: deadline)
+            ? .renew(epoch: epoch, deadline: deadline, then: expiry)
+            : .arm(epoch: epoch, deadline: deadline, then: expiry)
         ask(request)
     }
 
@@ -180,8 +182,9 @@ final class GuardKeeper {
             report(state)
         case .success(.refused(let state, let reason, let explanation)):
             if reason == "superseded" { return superseded() }
-            // A renewal may cross the news that the guard is disarmed.
-            let isCrossed = if case .renew = request { reason == "unarmed" } else { false }
+            // A renewal may cross the news that the guard is disarmed, or has suspended Postgres.
+            let isCrossed =
+                if case .renew = request { reason == "unarmed" || state.isSuspended } else { false }
             let log = isCrossed ? Log.info : Log.warning
             log("the guard refuses \(request): \(explanation)", [("reason", reason)])
             report(state)
@@ -200,6 +203,7 @@ final class GuardKeeper {
         switch event.kind {
         case .exited: Log.notice("Postgres has ended", [("how", describe(event.state.exit))])
         case .killed: Log.notice("Postgres was ended, no process of it is left")
+        case .fenced where event.state.isSuspended: break
         case .fenced(let reason): Log.warning("the guard ends Postgres", [("reason", reason)])
         }
         report(event.state)
@@ -214,6 +218,7 @@ final class GuardKeeper {
             isPostgresAlive: state.postmaster != nil, lastExit: describe(state.exit))
         report.hasCrashed = state.exit?.code == 1
         report.isDoomed = state.isDoomed
+        (report.suspensionEnd, report.isSuspended) = (state.suspensionEnd, state.isSuspended)
         report.wasKilled = state.exit?.code ?? 0 < 0 && state.killedAt == nil && state.ending != .kill
         onReport?(report)
     }

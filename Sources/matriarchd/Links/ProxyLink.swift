@@ -128,9 +128,9 @@ final class ProxyLink {
 
     private func route(_ route: Route) {
         newest = route
-        guard let order = order(route) else { return }
-        send(order, for: .writes)
-        if standby == nil { send(order, for: .reads) }
+        guard let writes = order(route, grace: document?.sessionGrace) else { return }
+        send(writes, for: .writes)
+        if standby == nil, let reads = order(route) { send(reads, for: .reads) }
     }
 
     private func send(_ directive: ProxyDirective, for purpose: ProxyPurpose) {
@@ -165,13 +165,14 @@ final class ProxyLink {
         send(.route(reads), for: .reads)
     }
 
-    private func order(_ route: Route) -> ProxyDirective? {
+    /// - Parameter grace: how long sessions outlive the route, if not for a lease.
+    private func order(_ route: Route, grace: Duration? = nil) -> ProxyDirective? {
         switch route {
         case .hold(_, .upgrade): return .hold(reason: StandingHold.patient.rawValue)
         case .hold(_, .standbyCluster): return .hold(reason: StandingHold.lasting.rawValue)
         case .hold(let reason, _): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
-            return self.order(epoch, host, port, validUntil, cutAt: validUntil + lease)
+            return self.order(epoch, host, port, validUntil, cutAt: validUntil + (grace ?? lease))
         case .stay(let epoch, let host, let port, let until, _):
             return self.order(epoch, host, port, BootClock.now(), cutAt: until)
         }

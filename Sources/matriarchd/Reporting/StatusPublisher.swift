@@ -180,7 +180,7 @@ final class StatusPublisher {
         report.probes = probes
         report.proxy = proxy.map(HTTPReport.ProxyFigures.init)
         report.copied = copied.map { ($0.bytes, $0.total) }
-        report.takeovers = takeovers
+        (report.takeovers, report.renewalGaps) = (takeovers, node.renewalGaps)
         report.explain = { node.explanation(at: now) }
         report.config = { [document = node.document, timings = node.timings, isPaused = status.paused] in
             document.map { StatusPublisher.config(of: $0, timings, isPaused: isPaused) }

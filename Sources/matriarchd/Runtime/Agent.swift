@@ -132,6 +132,7 @@ final class Agent {
     private func follow(_ node: Node) {
         rearm(for: node.nextWake)
         secrets?.follow(node.linkSecurity, committed: node.document)
+        network.urgentPeers = node.urgentVoters.map(\.name)
         writeProbe.thread.want(node.wantsWriteProbe)
         poller.lookClosely(node.wantsCloseLook)
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
@@ -222,8 +223,9 @@ final class Agent {
         case .persist(let state, let token): states.write(state, token)
         case .storePromise(let promise): store(promise)
         case .send(let envelope, let destination): helpers.sender.send(envelope, to: destination)
-        case .armGuard(let epoch, let deadline):
-            guardKeeper.arm(epoch: epoch, deadline: deadline, timeout: local.node.heldTimings.demoteMargin)
+        case .armGuard(let epoch, let deadline, let suspends):
+            guardKeeper.arm(
+                epoch: epoch, deadline: deadline, suspends: suspends, timings: local.node.heldTimings)
         case .disarmGuard(let epoch): guardKeeper.disarm(epoch: epoch)
         case .killPostgres(let reason): guardKeeper.kill(reason: reason)
         case .postgres(let job, let order): perform(job, order)
@@ -347,8 +349,11 @@ extension Agent: PeerNetworkDelegate {
         }
     }
 
+    func connected(_ peer: PeerIdentity, via: Via) {
+        if case .outgoing = via { helpers.sender.linked(to: peer.name) }
+    }
+
     // The node judges a peer by its messages, not by its connections.
-    func connected(_: PeerIdentity, via _: Via) {}
     func disconnected(_: PeerIdentity, via _: Via) {}
 
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {

@@ -75,6 +75,7 @@ final class HealthWatch {
             storageError: disk.error, advice: session.advice,
             walFreeBytes: space.walFreeBytes ?? disk.freeBytes)
         (report.damage, report.sessions, report.disk) = (session.damage, session.sessions, space.fullest)
+        report.syncMilliseconds = disk.usualTime?.milliseconds
         if let bytes = disk.segmentBytes { report.walSegmentBytes = bytes }
         return report
     }

@@ -14,6 +14,8 @@ protocol NodeView: AnyObject {
     var servedEpoch: Term? { get }
     var life: StateSequence { get }
     var checks: Checks { get }
+    /// What the node itself has for `matriarch doctor`.
+    var findings: [Finding] { get }
     var request: NodeRequest { get }
     /// The status at this moment, with dates.
     func status() -> StatusReport
@@ -50,6 +52,7 @@ final class LocalNode: NodeView {
     var servedEpoch: Term? { node.servedEpoch }
     var life: StateSequence { node.life }
     var checks: Checks { node.checks }
+    var findings: [Finding] { [node.leaseFinding, node.slowDiskFinding].compactMap { $0 } }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }
     func explanation() -> Explanation { node.explanation(at: BootClock.now()) }
     func checkList() -> [MemberCheck] { node.checkList(at: BootClock.now()) }

@@ -66,7 +66,8 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         case .send(let envelope, .member(let member)): add("send", with: envelope, member)
         case .send(let envelope, .channel(let channel)): add("reply", with: envelope, channel)
         case .send(let envelope, .everyone): add("broadcast", with: envelope)
-        case .armGuard(let epoch, let deadline): add("arm", with: epoch, deadline)
+        case .armGuard(let epoch, let deadline, let suspends):
+            add(suspends ? "arm to suspend" : "arm", with: epoch, deadline)
         case .disarmGuard(let epoch): add("disarm", with: epoch)
         case .killPostgres(let reason): add("kill", with: reason)
         case .postgres(let job, let order): add("order", with: job, order)

@@ -1,0 +1,109 @@
+import Consensus
+
+// A primary whose lease ends is suspended, and goes on if no other member was promoted
+// (docs/internals/suspension.md). While it is suspended no later rule is asked.
+
+extension Rule {
+    static let suspendedKill = Rule(
+        name: "suspended-kill",
+        why: "A suspended primary that can't go on is killed: a clean stop would run queued statements.",
+        applies: { $0.isSuspended && $0.reasonNotToWake != nil },
+        action: { .kill("it is suspended, and \($0.reasonNotToWake ?? "")") })
+
+    static let suspendedCampaign = Rule(
+        name: "suspended-campaign", why: "Only a later term can prove that no other member was promoted.",
+        applies: { $0.isSuspended && ($0.isLeader ? $0.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
+        action: { _ in .campaign })
+
+    static let suspendedResume = Rule(
+        name: "suspended-resume",
+        why: "A leader has every committed change, and none of them has replaced this primary.",
+        applies: { $0.isSuspended && $0.raft.canPropose && !$0.holdsPrimacy },
+        action: { .resume($0.documentWithEpoch()) })
+
+    static let wake = Rule(
+        name: "wake", why: "A later term has confirmed this primary, so its processes run again.",
+        applies: { $0.isSuspended && $0.holdsPrimacy && $0.leaseAhead }, action: { _ in .arm })
+
+    static let suspended = Rule(
+        name: "suspended", why: "The lease has ended, so no process of Postgres runs until it is regained.",
+        remedy: "bring back a majority of the voters", applies: { $0.suspendedUntil != nil },
+        action: { _ in .wait("Postgres is suspended until a majority of the voters confirms this primary") })
+}
+
+extension ClusterDocument {
+    var maySuspendPrimary: Bool { suspendsPrimary && durability.waitsForStandby }
+
+    /// How long sessions outlive their route to the primary.
+    public var sessionGrace: Duration {
+        maySuspendPrimary ? max(lease, Timings.suspension + Timings.headStart) : lease
+    }
+}
+
+extension Node {
+    var isSuspended: Bool { fence.report?.isSuspended == true }
+
+    /// When the guard kills. It is set from the deadline on, when the guard's report may still be on its way.
+    var suspendedUntil: Instant? {
+        guard let end = fence.report?.suspensionEnd, let deadline = fence.report?.deadline, now >= deadline
+        else { return nil }
+        return end
+    }
+
+    /// Frozen standbys would fence this primary too, so its guard alone ends its lease.
+    var usesWholeLease: Bool { view.waitsForStandby && settings.leastLease == nil }
+
+    /// Whether the guard may suspend Postgres at the deadline. Any SIGCONT undoes that fence.
+    var maySuspend: Bool {
+        guard view.maySuspendPrimary, usesWholeLease, holdsPrimacy, let run = leadership?.primary,
+            let accepted = raft.hard.accepted?.document
+        else { return false }
+        return accepted.maySuspendPrimary && accepted.voters.contains(me) && reasonNotToWake == nil
+            && (run.openedAt != nil || run.isResumed && run.diedAt == nil && wasOpened)
+    }
+
+    fileprivate var reasonNotToWake: String? {
+        guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
+        else { return "\(me) is no longer the primary on record" }
+        if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
+        if isStopping || jobs.foreground != nil { return "it is to be stopped" }
+        if switchover.isRunning { return "a switchover is under way" }
+        return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
+    }
+
+    mutating func campaignToWake() {
+        drive(.stepDown)
+        drive(.resume)
+    }
+
+    mutating func suspensionBegan() {
+        if let round = jobs.archive { emit(.cancelOrder(round.id)) }
+        record(.suspended, .warning, "Postgres on \(me) is suspended: its lease was not renewed in time")
+    }
+
+    /// Says why the guard has killed a primary by itself.
+    mutating func recordExpiry(of armed: GuardReport) {
+        guard armed.epoch != nil, armed.isPostgresAlive, now >= armed.deadline, fence.killingSince == nil,
+            jobs.foreground?.order.kind != .stop
+        else { return }
+        let isEarly = armed.isSuspended && now < armed.deadline + Timings.suspension
+        let why = isEarly ? "it could not be kept suspended" : "no majority has renewed its lease"
+        fence.killBegan(at: now)
+        record(.fenced, .warning, "killing Postgres on \(me): \(why)")
+    }
+
+    mutating func woke(after deadline: Instant) {
+        fence.woke(at: now)
+        readiness.postgresWoke(at: now)
+        record(.woken, .notice, "Postgres on \(me) runs again after \((now - deadline).milliseconds) ms")
+    }
+
+    /// Whether the report only shows that Postgres was suspended.
+    func isOfSuspension(_ report: PostgresReport) -> Bool {
+        if report.state == .primary || armedEpoch == nil || !isAlive { return false }
+        if suspendedUntil != nil { return true }
+        guard let woke = fence.wokeAt else { return false }
+        return report.takenAt <= woke
+            || report.state == .unresponsive && now - woke < HealthReport.timeout / 2
+    }
+}

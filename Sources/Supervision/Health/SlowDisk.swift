@@ -1,0 +1,43 @@
+import Consensus
+
+/// A primary whose WAL disk works, but far slower than a standby's (docs/internals/health.md: A slow disk).
+extension Node {
+    private static let slowSyncMilliseconds: Int64 = 50
+    private static let slowDiskRatio: Int64 = 10
+    /// Standbys on the same slow storage have reported that by then.
+    private static let slowDiskDelay = Duration.seconds(15)
+
+    /// The successor with the fastest disk, if that is much faster.
+    /// A finding lasts down to half of the limits.
+    private var fasterDisk: (member: MemberID, theirs: Int64, own: Int64)? {
+        guard let own = health.report?.syncMilliseconds else { return nil }
+        let judged = health.slowDiskSince == nil ? own : own * 2
+        guard judged >= Node.slowSyncMilliseconds, isOpen else { return nil }
+        let disks = successors.compactMap { member in
+            report(of: member)?.report.syncMilliseconds.map { (member: member, theirs: $0, own: own) }
+        }
+        return disks.filter { $0.theirs <= judged / Node.slowDiskRatio }.min { $0.theirs < $1.theirs }
+    }
+
+    public var slowDiskFinding: Finding? {
+        guard let since = health.slowDiskSince, now - since >= Node.slowDiskDelay, let disk = fasterDisk
+        else {
+            return nil
+        }
+        return Finding(
+            .alarm, "disk",
+            "a write to the WAL disk takes \(disk.own) ms on \(me), and \(disk.theirs) ms on \(disk.member)",
+            remedy: "matriarch switchover --to \(disk.member)")
+    }
+
+    mutating func watchDiskSpeed() {
+        health.observe(isDiskSlow: fasterDisk != nil, at: now)
+        let finding = slowDiskFinding
+        guard announcer.changed(.diskSlow, isRaised: finding != nil) else { return }
+        guard let finding else {
+            return record(
+                .diskSlowOver, .notice, "a switchover from \(me) would no longer bring a faster disk")
+        }
+        record(.diskSlow, .alarm, "\(finding.text): `\(finding.remedy ?? "")`")
+    }
+}
