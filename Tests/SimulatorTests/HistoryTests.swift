@@ -43,7 +43,9 @@ private struct Replay {
     private var cast: [String: MemberID] = [:]
 
     init(nodes: Int, seed: UInt64) {
-        cluster = Cluster(nodes, lease: .seconds(2), seed: seed) { $0.synchronousMode = .quorum }
+        cluster = Cluster(nodes, lease: .seconds(2), seed: seed) {
+            ($0.synchronousMode, $0.suspendsPrimary) = (.quorum, true)
+        }
     }
 
     mutating func take(_ mark: Mark) throws {
@@ -120,6 +122,11 @@ private struct Replay {
             cluster.crash(victim)
         },
         "stop-machine": { cluster, victim, _ in cluster.machine(victim).pause(clockToo: false) },
+        "stall-network": { cluster, _, _ in cluster.everybody.forEach(cluster.cutFrom) },
+        "stall-primary": { cluster, victim, _ in cluster.machine(victim).pause(clockToo: false) },
+        "stall-standbys": { cluster, victim, _ in
+            for member in cluster.everybody(but: victim) { cluster.machine(member).pause(clockToo: false) }
+        },
         "full-disk": { cluster, victim, _ in cluster.fillDisk(victim) },
         "hung-disk": { cluster, victim, _ in cluster.hangStorage(victim) },
         "slow-replay": { cluster, victim, _ in

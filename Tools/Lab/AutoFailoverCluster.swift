@@ -13,7 +13,7 @@ public final class AutoFailoverCluster: Rival {
     private static let monitorSettings = [
         "pgautofailover.health_check_period": "1s", "pgautofailover.health_check_timeout": "1s",
         "pgautofailover.health_check_retry_delay": "500ms", "pgautofailover.primary_demote_timeout": "5s",
-        "pgautofailover.node_considered_unhealthy_timeout": "4s", "pgautofailover.startup_grace_period": "1s",
+        "pgautofailover.node_considered_unhealthy_timeout": "4s",
     ]
     private static let memberSettings = ["wal_retrieve_retry_interval": "100ms"]
 

@@ -63,6 +63,8 @@ public final class BareMachine: Sendable {
             directory: directory, networkNamespaces: network.namespaceInode(port).map { [$0] } ?? [])
     }
 
+    var processes: [Processes.Entry] { Processes.belonging(to: marks) }
+
     /// Sets a variable for every program that starts here from now on.
     public func export(_ name: String, _ value: String) { exported.withLock { $0[name] = value } }
 
@@ -163,7 +165,7 @@ public final class BareMachine: Sendable {
 /// cluster's, they go when this does.
 public final class BareMachines: Sendable {
     public let all: [BareMachine]
-    private let network: Network
+    let network: Network
     /// Nil when the machines are a cluster's.
     private let claim: Claim?
 

@@ -115,6 +115,11 @@ public final class Network: Sendable {
         }
     }
 
+    /// A switch that is off drops all packets, and its cables keep their carrier.
+    func setSwitch(isOn: Bool) throws {
+        try Tool.run(["ip", "-n", switchName, "link", "set", "herd", isOn ? "up" : "down"])
+    }
+
     /// Drops what comes from one node at another, and nothing else; `heal` of the other one ends it.
     public func cut(from source: Port, to port: Port) throws {
         let family = source.address.contains(":") ? "ip6" : "ip"

@@ -39,6 +39,8 @@ public final class SingleWriterWatch: Sendable {
     public static let beat: Duration = .milliseconds(50)
     private static let connectLimit: Duration = .milliseconds(500)
     private static let statementLimit: Duration = .seconds(1)
+    /// A reader's session outlasts a suspension, and so sees a primary that is woken after its replacement.
+    private static let readLimit: Duration = .seconds(25)
 
     private struct State {
         var reigns: [String: Reign] = [:]
@@ -54,7 +56,7 @@ public final class SingleWriterWatch: Sendable {
     /// - Parameters:
     ///   - endpoints: every node's own Postgres port, not the proxy's.
     ///   - isLocal: does not wait for standbys, which a fenced primary never gets: so even one that could
-    ///     write only for itself is seen.
+    ///     write only for itself is seen. A read that a primary answers then counts like a write.
     public init(at endpoints: [Endpoint], isLocal: Bool = false) {
         self.endpoints = endpoints
         self.isLocal = isLocal
@@ -69,8 +71,12 @@ public final class SingleWriterWatch: Sendable {
 
     public func start() throws {
         for endpoint in endpoints {
-            let thread = try Thread.start(name: "watch-\(endpoint.node)") { [self] in probe(endpoint) }
-            threads.withLock { $0.append(thread) }
+            for reads in isLocal ? [false, true] : [false] {
+                let thread = try Thread.start(name: "watch-\(endpoint.node)") { [self] in
+                    probe(endpoint, reads: reads)
+                }
+                threads.withLock { $0.append(thread) }
+            }
         }
     }
 
@@ -128,16 +134,17 @@ public final class SingleWriterWatch: Sendable {
                 return
             }
             reign.writes += 1
-            reign.lastSent = write.sent
+            reign.lastSent = max(reign.lastSent, write.sent)
             reign.lastAcknowledged = write.at
             state.reigns[key] = reign
         }
     }
 
-    private func probe(_ endpoint: Endpoint) {
+    private func probe(_ endpoint: Endpoint, reads: Bool) {
+        let limit = reads ? Self.readLimit : Self.statementLimit
+        let verb = reads ? "select" : "insert into \(Self.table) values ('\(endpoint.node)') returning"
         let sql =
-            "insert into \(SingleWriterWatch.table) values ('\(endpoint.node)')"
-            + " returning substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
+            "\(verb) substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8)"
             // A major upgrade begins at timeline 1 again.
             + " || ' of ' || (select system_identifier from pg_control_system())"
         var session: Session?
@@ -148,7 +155,7 @@ public final class SingleWriterWatch: Sendable {
                 let open = try Session.reusing(session, at: endpoint, within: SingleWriterWatch.connectLimit)
                 session = open
                 if isNew, isLocal { try open.run("set synchronous_commit = local") }
-                let timeline = try open.value(sql, within: SingleWriterWatch.statementLimit) ?? ""
+                let timeline = try open.value(sql, within: limit) ?? ""
                 record(Write(node: endpoint.node, timeline: timeline, sent: began, at: .current))
             } catch .refused {
                 // A standby, as it should be; the connection stays good.

@@ -17,7 +17,7 @@ struct Fault: Sendable {
     let act: @Sendable (Scene) throws -> String
 
     static let all =
-        cables + deaths + halts + machines + disks + slowness + orders + [inside] + Archive.faults
+        cables + deaths + halts + machines + disks + slowness + orders + [inside] + Archive.faults + stalls
 
     private static let cables = [
         Fault(name: "isolate") { scene in
@@ -78,7 +78,7 @@ struct Fault: Sendable {
         Fault(name: "stop-" + part.rawValue, least: .seconds(part == .postmaster ? 18 : 4)) { scene in
             let node = scene.victim()
             let text = "\(part.rawValue) of \(scene.called(node)) stands still"
-            try node.signal(SIGSTOP, part)
+            scene.halted += Stall.halt([try node.process(part)])
             return text
         }
     }
@@ -104,10 +104,22 @@ struct Fault: Sendable {
             let node = scene.victim()
             let text = "the machine of \(scene.called(node)) stands still"
             scene.watch.overlook(node.name, true)
-            node.signalEverything(SIGSTOP)
+            scene.halted += Stall.halt(node.processes)
             return text
         },
     ]
+
+    private static let stalls = Stall.allCases.map { stall in
+        Fault(name: "stall-" + stall.rawValue) { scene in
+            guard let primary = scene.primary else { return "there is no primary to stall" }
+            // Most of them end about when the lease does.
+            let most = [3000, 8000, 25_000].randomElement(using: &scene.random) ?? 3000
+            let length = Duration.milliseconds(Int.random(in: 1000...most, using: &scene.random))
+            if stall == .primary { scene.watch.overlook(primary.name, true) }
+            try scene.cluster.suffer(stall, for: length, primary: primary)
+            return "\(stall.title) for \(length.forPeople)"
+        }
+    }
 
     private static let disks = [
         Fault(name: "full-disk", needsDisks: true) { scene in

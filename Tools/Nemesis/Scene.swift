@@ -27,6 +27,8 @@ final class Scene {
     private var fullDisks: Set<String> = []
     private var slowDisks: [String: Routine] = [:]
     private var slowProcesses: [Routine] = []
+    /// Stopped by a fault, and not by a guard.
+    var halted: [Processes.Entry] = []
     private var readOnly: Set<String> = []
     /// The node that lost its state since the cluster was whole; only people could judge a second such loss.
     private var forgetful: String?
@@ -35,7 +37,7 @@ final class Scene {
     init(nodes: Int, archives: Bool = false, keepsSessions: Bool = false, operations: [Operation]? = nil)
         throws
     {
-        var settings = ["lease_duration": "2s"]
+        var settings = ["lease_duration": "2s", "lease_expiry": "suspend"]
         if keepsSessions { settings["proxy_sessions"] = "keep" }
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
@@ -223,8 +225,8 @@ final class Scene {
             if fullDisks.remove(node.name) != nil { try disks[node.name]?.makeRoom() }
             if readOnly.remove(node.name) != nil { try setState(of: node, isReadOnly: false) }
             try node.heal()
-            node.signalEverything(SIGCONT)
         }
+        Stall.resume(exchange(&halted, with: []))
         try files?.repair()
         for node in cluster.nodes.shuffled(using: &random) where node.agentPID == nil { try node.start() }
         try cluster.until("nobody is paused", within: Scene.limit) {

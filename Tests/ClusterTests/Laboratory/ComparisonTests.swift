@@ -32,6 +32,14 @@ import Testing
         #expect(results.runs.map(\.away) == [.milliseconds(1), .milliseconds(3)])
     }
 
+    @Test(arguments: [(1, 0), (3, 3), (7, 4), (24, 20), (99, 30)])
+    func theLongestStallIsFound(limit: Int, found: Int) throws {
+        var stalls = BorneStalls()
+        stalls.find(.network, of: Product.all[0]) { $0 <= .seconds(limit) }
+        let rows = try BorneStalls(stalls.text).rows(of: Array(Product.all.prefix(2)))
+        #expect(rows[1] == [Stall.network.title, "**\(found)**", "not run"])
+    }
+
     @Test func aBrokenLineIsNamed() {
         let error = #expect(throws: LabError.self) {
             try Results(Self.line("patroni", "2", "2") + Self.line("patroni", "soon", "2"))

@@ -80,6 +80,20 @@ final class Arena {
             lost: try writer.lost(readingFrom: cluster.entrances[primary ?? last]).count)
     }
 
+    /// Whether a transaction that is open during the stall commits afterwards, with no other primary made.
+    func bears(_ stall: Stall, for length: Duration) throws -> Bool {
+        let old = try demandFullStrength()
+        let session = try Session(cluster.entrances[old], within: timeout)
+        try session.run("begin; insert into \(SingleWriterWatch.table) values ('')")
+        pause(Arena.prelude)
+        try cluster.suffer(stall, for: length, primary: old)
+        // A product may act on what it has seen only now.
+        pause(Arena.prelude * 2)
+        sessions = [:]
+        guard (try? session.run("commit", within: .seconds(30))) != nil else { return false }
+        return happens(within: .seconds(30)) { primaryAtFullStrength() == old }
+    }
+
     /// - Returns: when the fault began. A boot begins when the power returns.
     private func inflict(_ fault: Compare.Fault, _ primary: Int) throws -> Moment {
         var start = Moment.current
@@ -101,8 +115,8 @@ final class Arena {
         return start
     }
 
-    private func happens(_ holds: () -> Bool) -> Bool {
-        let deadline = Moment.current + timeout
+    private func happens(within limit: Duration? = nil, _ holds: () -> Bool) -> Bool {
+        let deadline = Moment.current + (limit ?? timeout)
         while !holds() {
             if .current > deadline { return false }
             pause(.milliseconds(50))

@@ -8,6 +8,7 @@ struct Compare {
     private var products = Product.all
     private var faults = Fault.allCases
     private var loads = BenchmarkLoad.allCases
+    private var hasStalls = true
     private var runs = 3
 
     init(_ words: [String]) throws {
@@ -19,7 +20,9 @@ struct Compare {
             }
             switch (word, rest.popFirst()) {
             case ("--only", let names?): products = try Self.choose(names, of: Product.all, by: \.key)
-            case ("--fault", let names?): faults = try Self.choose(names, of: Fault.allCases, by: \.rawValue)
+            case ("--fault", let names?):
+                let chosen = try Self.choose(names, of: Fault.allCases.map(\.rawValue) + ["stalls"]) { $0 }
+                (faults, hasStalls) = (chosen.compactMap(Fault.init), chosen.contains("stalls"))
             case ("--load", let names?):
                 loads = try Self.choose(names, of: BenchmarkLoad.allCases, by: \.rawValue)
             case ("--runs", let number?) where Int(number) ?? 0 > 0: runs = Int(number) ?? 1
@@ -43,6 +46,7 @@ struct Compare {
     func run() throws {
         for product in products {
             var arena: Arena?
+            if hasStalls { try measureStalls(of: product, in: &arena) }
             for load in loads {
                 for fault in faults {
                     let series = try (0..<runs).map { index in
@@ -57,6 +61,21 @@ struct Compare {
         let results = try Results.read()
         try results.publish()
         printLine("\n" + results.table)
+    }
+
+    private func measureStalls(of product: Product, in arena: inout Arena?) throws {
+        var results = try Results.read()
+        for stall in Stall.allCases {
+            try results.stalls.find(stall, of: product) { length in
+                let present = try arena ?? Arena(product)
+                let isBorne = try present.bears(stall, for: length)
+                arena = isBorne ? present : nil
+                printLine(
+                    "\(product.name), \(stall.title) for \(length.forPeople): \(isBorne ? "" : "not ")borne")
+                return isBorne
+            }
+            try results.write()
+        }
     }
 
     /// A cluster that does not return to full strength by itself is made anew for the next run.

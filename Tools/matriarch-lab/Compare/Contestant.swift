@@ -15,6 +15,7 @@ protocol Contestant {
     func isolate(_ machine: Int) throws
     func heal(_ machine: Int) throws
     func killPostmaster(_ member: Int) throws
+    func suffer(_ stall: Stall, for length: Duration, primary: Int) throws
     /// As its manual has it.
     func switchOver(from member: Int) throws
     /// The end of each member's log.
@@ -41,6 +42,10 @@ final class ClusterContestant: Contestant {
     func isolate(_ machine: Int) throws { try cluster.nodes[machine].cut(.everything) }
     func heal(_ machine: Int) throws { try cluster.nodes[machine].heal() }
     func killPostmaster(_ member: Int) throws { try cluster.nodes[member].kill(.postmaster) }
+
+    func suffer(_ stall: Stall, for length: Duration, primary: Int) throws {
+        try cluster.suffer(stall, for: length, primary: cluster.nodes[primary])
+    }
 
     func switchOver(from member: Int) throws {
         let outcome = try cluster.nodes[member].command("switchover", within: .seconds(900))

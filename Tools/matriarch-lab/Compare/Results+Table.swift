@@ -15,11 +15,10 @@ extension Results {
             return "\(own.reduce(0) { $0 + $1.lost }) in \(own.count) runs"
         }
         let blank = products.map { _ in "" }
-        let lines =
-            [[""] + heads, ["---"] + products.map { _ in "---" }]
-            + [["**Seconds without writes**"] + blank] + rows(of: \.away)
-            + [["**Seconds to full strength**"] + blank] + rows(of: \.fullStrength)
-            + [["**Acknowledged writes lost**"] + lost]
+        var lines = [[""] + heads, ["---"] + products.map { _ in "---" }]
+        lines += [["**Seconds without writes**"] + blank] + rows(of: \.away)
+        lines += [["**Seconds to full strength**"] + blank] + rows(of: \.fullStrength)
+        lines += stalls.rows(of: products) + [["**Acknowledged writes lost**"] + lost]
         return lines.map { "| " + $0.joined(separator: " | ") + " |" }.joined(separator: "\n")
     }
 

@@ -27,6 +27,7 @@ struct Results: Equatable {
         "product\tversion\tfault\tload\twithout_writes_ms\tfull_strength_ms\tlost_writes"
 
     private(set) var runs: [Run] = []
+    var stalls = BorneStalls()
 
     init(_ text: String) throws {
         for (index, line) in text.split(whereSeparator: \.isNewline).enumerated() where line != Results.head {
@@ -82,9 +83,16 @@ struct Results: Equatable {
         return seconds.rounded(toPlaces: seconds < 0.995 ? 2 : 1)
     }
 
-    static func read() throws -> Results { try Results(try Checkout.read(path)) }
+    static func read() throws -> Results {
+        var results = try Results(try Checkout.read(path))
+        results.stalls = try BorneStalls(try Checkout.read(BorneStalls.path))
+        return results
+    }
 
-    func write() throws { try Checkout.write(text, to: Results.path) }
+    func write() throws {
+        try Checkout.write(text, to: Results.path)
+        try Checkout.write(stalls.text, to: BorneStalls.path)
+    }
 
     /// Writes the table and the chart into the docs.
     func publish() throws {
