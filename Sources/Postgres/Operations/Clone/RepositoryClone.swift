@@ -26,8 +26,9 @@ struct RepositoryClone {
     /// Takes the old data's tables into the new directory, so that only what differs is restored. They are
     /// moved only out of data that is about to be removed.
     func reuseTables(moving: Bool) throws {
-        try Files.makeDirectories(directory + "/base", mode: 0o700)
         do {
+            // A full disk has no room even for this.
+            try Files.makeDirectories(directory + "/base", mode: 0o700)
             try moving
                 ? PostgresFiles.move("base", from: instance.data("base"), to: directory + "/base")
                 : copyTables()
