@@ -113,8 +113,8 @@ bool process_is_halted(pid_t pid);
 /// Calls `act` with every child of `parent`. One that comes or goes meanwhile may be missed: look again.
 void each_child(pid_t parent, void (*act)(pid_t child));
 /// A digest of all descendants; 0 unless `holds` of each. A process whose parent ends during a walk may be
-/// missed by it, but then the next walk's digest differs.
-uint64_t walk_descendants(bool (*holds)(pid_t));
+/// missed by it, but then the next walk's digest differs. A walk that lasts `until` is broken off, and gives 0.
+uint64_t walk_descendants(bool (*holds)(pid_t), int64_t until);
 
 /// When a Postgres that is suspended at the deadline is killed; 0 if it may not be suspended.
 int64_t suspension_end(const struct guard *guard);

@@ -186,8 +186,8 @@ static void kill_family(pid_t pid) {
 
 void postgres_examine(struct guard *guard) {
     if (guard->postgres.pid == 0 || guard->postgres.ending != ENDING_KILL) return;
-    uint64_t seen = walk_descendants(process_is_doomed);
-    if (seen != 0 && seen == walk_descendants(process_is_doomed)) guard->postgres.doomed = true;
+    uint64_t seen = walk_descendants(process_is_doomed, INT64_MAX);
+    if (seen != 0 && seen == walk_descendants(process_is_doomed, INT64_MAX)) guard->postgres.doomed = true;
 }
 
 /// One round: our children and theirs. What is deeper becomes our child when its parent is gone (we are the

@@ -80,19 +80,20 @@ bool process_is_halted(pid_t pid) {
     return process_is_stopped(pid) || exits_or_has(pid, SIGSTOP) || process_is_stopped(pid);
 }
 
-static struct walk { bool (*holds)(pid_t); uint64_t digest; int depth; bool failed; } walk;
+static struct walk { bool (*holds)(pid_t); int64_t until; uint64_t digest; int depth; bool failed; } walk;
 
 static void visit(pid_t pid) {
     walk.digest = walk.digest * 1000003 + (uint64_t)pid;
-    if (!walk.holds(pid) || walk.depth >= DEEPEST_DESCENDANT) walk.failed = true;
-    if (walk.depth >= DEEPEST_DESCENDANT) return;
+    bool ends = walk.depth >= DEEPEST_DESCENDANT || boottime() >= walk.until;
+    if (ends || !walk.holds(pid)) walk.failed = true;
+    if (ends) return;
     walk.depth++;
     each_child(pid, visit);
     walk.depth--;
 }
 
-uint64_t walk_descendants(bool (*holds)(pid_t)) {
-    walk = (struct walk){.holds = holds};
+uint64_t walk_descendants(bool (*holds)(pid_t), int64_t until) {
+    walk = (struct walk){.holds = holds, .until = until};
     each_child(getpid(), visit);
     return walk.failed ? 0 : walk.digest;
 }

@@ -5,7 +5,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#define STOPPING_PAUSE (5 * MILLISECOND)
+#define STOPPING_WALKS 10
 #define WATCH_PAUSE (50 * MILLISECOND)
 #define WAKE_BATCH 16
 
@@ -55,28 +55,32 @@ const char *suspension_tend(struct guard *guard) {
     int64_t began = boottime();
     if (began >= suspension_end(guard)) return "suspension-over";
     if (began < suspension->look_at) return NULL;
-    bool overdue = began >= suspension->stopped_by;
-    if (overdue && !suspension->complete) return "not-stopped";
+    if (suspension->complete) {
+        if (walk_descendants(halt, suspension_end(guard)) == 0 && boottime() < suspension_end(guard)) return "continued";
+        // Thousands of processes take long to walk, and the agent needs the processor for its election.
+        int64_t now = boottime();
+        suspension->look_at = now + WATCH_PAUSE + (now - began);
+        return NULL;
+    }
     // A postmaster whose signal is still pending may be in a fork.
     bool forks = !process_is_stopped(guard->postgres.pid);
-    uint64_t seen = walk_descendants(halt);
+    uint64_t seen = walk_descendants(halt, suspension->stopped_by);
+    if (boottime() >= suspension->stopped_by) return "not-stopped";
     if (forks) seen = 0;
-    if (overdue && seen == 0) return "continued";
-    if (!overdue) suspension->complete = seen != 0 && seen == suspension->seen;
+    suspension->complete = seen != 0 && seen == suspension->seen;
     suspension->seen = seen;
-    // Thousands of processes take long to walk, and the agent needs the processor for its election.
-    int64_t now = boottime();
-    suspension->look_at = now + (overdue ? WATCH_PAUSE : STOPPING_PAUSE) + (suspension->complete ? now - began : 0);
+    int64_t next = began + guard->lease.stop_time / STOPPING_WALKS;
+    suspension->look_at = next < suspension->stopped_by ? next : suspension->stopped_by;
     return NULL;
 }
 
 refusal suspension_list(struct guard *guard) {
     sleepers.count = 0;
-    uint64_t seen = walk_descendants(note_sleeper);
+    uint64_t seen = walk_descendants(note_sleeper, INT64_MAX);
     if (seen != 0 && seen == guard->suspension.seen) return NULL;
     // A process that this walk has missed would stay stopped for ever.
     sleepers.count = 0;
-    return seen != 0 && seen == walk_descendants(note_sleeper) ? NULL : "unlisted its processes still change";
+    return seen != 0 && seen == walk_descendants(note_sleeper, INT64_MAX) ? NULL : "unlisted its processes still change";
 }
 
 bool suspension_wake(const struct guard *guard) {
