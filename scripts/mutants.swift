@@ -123,7 +123,7 @@ func stages(_ bundle: String) -> [(name: String, words: [String])] {
     let all = [
         ("scripts", tests + ["ConsensusTests|SupervisionTests"]),
         ("stories", tests + ["SimulatorTests", "--skip", "SwarmTests|MinimiserTests|ClusterCostTests"]),
-        ("seeds \(seeds)", [".build/release/matriarch-simulate", "--seeds", seeds]),
+        ("seeds \(seeds)", [".build/debug/matriarch-simulate", "--seeds", seeds]),
     ]
     return ProcessInfo.processInfo.environment["ONLY_SCRIPTS"] == nil ? all : [all[0]]
 }
@@ -145,11 +145,11 @@ let wanted = (CommandLine.arguments.dropFirst().first ?? "").split(separator: "|
 let tree = FileManager.default.currentDirectoryPath + "/.build/mutants"
 try writeTree(all, to: tree)
 print("building \(all.count) mutants")
-let build = ["swift", "build", "-c", "release", "--build-tests", "-Xswiftc", "-enable-testing"]
+let build = ["../../scripts/tuned", "swift", "build", "--build-tests"]
 guard let built = try run(build, in: tree, mutant: 0, limit: 3600), built.isWell else {
     fail("the copy does not build: see \(tree)/output.log")
 }
-let bundle = "\(tree)/.build/release/matriarchPackageTests.xctest"
+let bundle = "\(tree)/.build/debug/matriarchPackageTests.xctest"
 for stage in stages(bundle) {
     guard let sound = try run(stage.words, in: tree, mutant: 0, limit: 1200), sound.isWell else {
         fail("without any mistake \(stage.name) fail: see \(tree)/output.log")

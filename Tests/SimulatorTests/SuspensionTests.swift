@@ -97,13 +97,17 @@ import Testing
         try Scene { $0.suspendsPrimary = false }.bear(stall, for: .milliseconds(3200))
     }
 
-    @Test(arguments: 1...4 as ClosedRange<UInt64>)
-    func standbysThatMeetAgainLetThePrimaryGoFirst(seed: UInt64) throws {
+    @Test(arguments: 1...4 as ClosedRange<UInt64>, [false, true])
+    func standbysThatMeetAgainLetThePrimaryGoFirst(seed: UInt64, haveNewAgents: Bool) throws {
         let scene = try Scene(seed: seed)
         try scene.suspend()
         scene.cluster.run(for: .seconds(5))
         scene.cluster.heal()
         scene.cluster.isolate(scene.primary.id)
+        for standby in scene.standbys where haveNewAgents {
+            standby.agent.die()
+            standby.agent.start()
+        }
         scene.runUndisturbed(for: .milliseconds(900))
         scene.expectEnd(goesOn: true)
     }

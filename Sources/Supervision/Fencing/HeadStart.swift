@@ -5,12 +5,15 @@ import Consensus
 extension Node {
     /// For how long this voter has not heard a primary that may be suspended; nil while that is usual.
     private var primarySilence: Duration? {
-        guard view.maySuspendPrimary, now - raft.lastHeard > raft.timings.lease / 4, !isPrimaryOnRecord,
-            let promise = raft.promise, promise.leader == view.primary?.member,
+        guard view.maySuspendPrimary, let promise = raft.promise else { return nil }
+        // After a long stall systemd's watchdog replaces the agent. Only the promise then tells of it.
+        let isNewAgent = raft.lastHeard == startedAt
+        let silence = isNewAgent ? now + raft.timings.promise - promise.until : now - raft.lastHeard
+        guard silence > raft.timings.lease / 4, !isPrimaryOnRecord, promise.leader == view.primary?.member,
             promise.term > raft.releasedTerm, now < promise.until + Timings.suspension,
             document?.voters.contains(me) == true
         else { return nil }
-        return now - raft.lastHeard
+        return silence
     }
 
     /// Followers otherwise hear only the leader, and could not tell its loss from an outage of all.

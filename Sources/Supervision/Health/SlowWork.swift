@@ -28,7 +28,7 @@ extension Node {
     }
 
     mutating func watchSlowWork() {
-        let job = slowJobs.first(where: standsStill)
+        let job = slowJobs.first { standsStill($0) }
         guard announcer.changed(.workStalled, isRaised: job != nil) else { return }
         guard let job else { return record(.workGoesOn, .notice, "no work stands still on \(me) any more") }
         record(
