@@ -11,6 +11,36 @@ import Testing
         .makeRoom(RoomPlan(path: directory, isDataValid: true, checkpoints: false, onlyWriter: nil))
     }
 
+    @Test(.requiresPostgres, .requiresRoot) func aRepositoryCloneGoesOnWithoutRoomForADirectory() async {
+        await #expect(processExitsWith: .success) {
+            let root = try RootShell()
+            onRealPostgres {
+                let a = try Instance("a")
+                let disk = a.directory.file("disk")
+                try Files.makeDirectory(disk)
+                try root.run("mount -t tmpfs -o nr_inodes=3 disk \(disk)")
+                defer { #expect(throws: Never.self) { try root.run("umount -l \(disk)") } }
+                var postgres = a.postgres
+                postgres.dataDirectory = disk + "/data"
+                try Files.makeDirectories(postgres.data("base"), mode: 0o700)
+                let notes = Mutex("")
+                let context = OperationContext(
+                    instance: postgres, guardEndpoint: a.guardEndpoint, verified: a.verified,
+                    cancellation: Cancellation(),
+                    tell: { if case .note(let text) = $0 { notes.withLock { $0 += text } } },
+                    statusQuery: StatusQuery(postgres))
+                let repository = BackupRepository(location: a.directory.file("repository"), stanza: "herd")
+                let policy = BackupPolicy(repository: repository, schedule: BackupSchedule())
+                try RepositoryClone(
+                    backup: CloneBackup(policy: policy, label: "full", leastBytes: 0),
+                    source: a.upstream(a, timeline: 1, valid: false), context: context
+                ).reuseTables(moving: true)
+                #expect(notes.withLock { $0 }.contains("No space left"))
+                #expect(Files.exists(postgres.data("base")))
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func whatClonesHaveLeftIsRemoved() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
