@@ -49,6 +49,18 @@ public struct HangingDisk: Sendable {
         try Registry.whileOpen { _ = try Tool.run(["fsfreeze", "--freeze", path]) }
     }
 
+    /// A write waits for up to 0.4 s, until the routine is stopped.
+    public func slowDown() throws -> Routine {
+        try Routine("slow-disk", state: ()) { _ in
+            do {
+                try hang()
+                pause(.milliseconds(400))
+                try goOn()
+            } catch { printLine("           the disk at \(path) keeps its speed: \(error)") }
+            pause(.milliseconds(100))
+        }
+    }
+
     /// All that was done here so far outlasts a loss of power.
     public func flush() throws { try Tool.run(["sync", "--file-system", path]) }
 

@@ -55,7 +55,7 @@ extension RealPostgres {
 
         /// Rows 10 and 11. A frozen ext4 holds whoever writes in the kernel, where no signal ends it.
         @Test(
-            "A disk that hangs is waited out for a lease; a full one ends its primary until there is room",
+            "A slow disk is an alarm; one that hangs is waited out for a lease; a full one ends its primary",
             .tags(.slow),
             .enabled(if: HangingDisk.isPossible, "needs loop devices, mkfs.ext4 and fsfreeze"))
         func disk() throws {
@@ -75,10 +75,27 @@ extension RealPostgres {
                 try troubled.start()
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
                 try makePrimary(cluster, troubled)
+                try slowDown(disk, cluster, troubled)
                 try hang(disk, cluster, trial, troubled)
                 try makePrimary(cluster, troubled)
                 try fill(disk, cluster, trial, troubled)
             }
+        }
+
+        private func slowDown(_ disk: HangingDisk, _ cluster: Cluster, _ primary: ClusterNode) throws {
+            let (told, slowness) = (Story(primary), try disk.slowDown())
+            do {
+                defer { slowness.stop() }
+                try cluster.until("the alarm is raised", within: Arena.timeout) {
+                    told.since.contains("event=disk-slow")
+                }
+                let doctor = try primary.command("doctor", within: Arena.timeout).output
+                #expect(doctor.contains("matriarch switchover --to"), "\(doctor)")
+            }
+            try cluster.until("it ends", within: Arena.timeout) {
+                told.since.contains("event=disk-slow-over")
+            }
+            #expect(try cluster.primary().name == primary.name)
         }
 
         // MARK: what answers

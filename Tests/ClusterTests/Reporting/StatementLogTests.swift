@@ -1,4 +1,5 @@
 import Lab
+import Platform
 import TestSupport
 import Testing
 
@@ -25,6 +26,36 @@ extension RealPostgres {
             }
             _ = try node.value("ALTER ROLE repluser NOLOGIN")
             #expect(try untilLogged("alter role").contains("repluser"))
+            try cluster.destroy()
+        }
+
+        private static var hasPgaudit: Bool {
+            (try? PostgresInstallation.chosen()).map { Files.exists($0.bin + "/../lib/pgaudit.so") } ?? false
+        }
+
+        @Test(
+            "pgaudit records a user's statements, and nothing of an idle cluster", .tags(.slow),
+            .enabled(if: hasPgaudit, "needs pgaudit for this version of PostgreSQL"))
+        func audit() throws {
+            let cluster = try Arena.makeCluster(nodes: 2)
+            try cluster.start()
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
+            try cluster.nodes[0].order("config", "set", "shared_preload_libraries=pgaudit")
+            try cluster.nodes[0].order("restart", "--rolling", within: Arena.timeout * 2)
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
+            try cluster.nodes[0].order("config", "set", "pgaudit.log=all")
+            for node in cluster.nodes {
+                try cluster.until("\(node.name) audits") {
+                    _ = try node.value("select 4711")
+                    return node.log().contains(#/AUDIT.*select 4711/#)
+                }
+            }
+            var (lines, since) = (0, Moment.current)
+            try cluster.until("all probes have run without a line", within: Arena.timeout) {
+                let now = cluster.nodes.map { $0.log().ranges(of: "AUDIT").count }.reduce(0, +)
+                if now != lines { (lines, since) = (now, .current) }
+                return Moment.current - since > .seconds(50)
+            }
             try cluster.destroy()
         }
     }
