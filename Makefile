@@ -102,7 +102,7 @@ bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idl
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 	$(if $(PART),,@$(TIERS) test-long --part figures)
 
-compare: build       ## the same faults for Matriarch and its peers, as root; an hour, or a part: ONLY=repmgr FAULT=boot LOAD=idle
+compare: build       ## the same faults for Matriarch and its peers, as root; 90 minutes, or a part: ONLY=repmgr FAULT=boot LOAD=idle
 	@scripts/dependencies compare
 	@scripts/patroni
 	@# tini reaps orphans at once, as systemd does. Patroni takes a dead postmaster for alive until then.

@@ -73,11 +73,25 @@ final class Arena {
         let end = Moment.current
         writer.stop()
         let away = fault == .boot ? (firstWrite()?.at ?? end) - start : writer.longestGap(since: start).length
-        let last = cluster.endpoints.firstIndex { $0.node == firstWrite()?.endpoint } ?? old
         return Results.Run(
             product: product.key, version: version, fault: fault, load: load, away: isBack ? away : nil,
             fullStrength: isWhole ? end - returned : nil,
-            lost: try writer.lost(readingFrom: cluster.entrances[primary ?? last]).count)
+            lost: try losses(of: writer, primary: primary, since: start))
+    }
+
+    /// Without full strength the member with the newest write is asked: an earlier primary may lag by now.
+    private func losses(of writer: Writer, primary: Int?, since start: Moment) throws -> Int {
+        let newest = writer.acknowledged.max { $0.at < $1.at }
+        guard let asked = primary ?? cluster.endpoints.firstIndex(where: { $0.node == newest?.endpoint })
+        else { throw LabError("\(product.name) has acknowledged no write") }
+        let lost = try writer.lost(readingFrom: cluster.entrances[asked])
+        if let first = lost.first, let last = lost.last {
+            printLine(
+                "\(cluster.endpoints[asked].node) lacks writes that \(first.endpoint) acknowledged from "
+                    + "\((first.at - start).seconds) to \((last.at - start).seconds) s after the fault:\n"
+                    + cluster.lastWords)
+        }
+        return lost.count
     }
 
     /// Whether a transaction that is open during the stall commits afterwards, with no other primary made.

@@ -46,7 +46,7 @@ struct Compare {
     func run() throws {
         for product in products {
             var arena: Arena?
-            if hasStalls { try measureStalls(of: product, in: &arena) }
+            if hasStalls { try measureStalls(of: product) }
             for load in loads {
                 for fault in faults {
                     let series = try (0..<runs).map { index in
@@ -63,11 +63,12 @@ struct Compare {
         printLine("\n" + results.table)
     }
 
-    private func measureStalls(of product: Product, in arena: inout Arena?) throws {
+    private func measureStalls(of product: Product) throws {
+        var arena: Arena?
         var results = try Results.read()
         for stall in Stall.allCases {
             try results.stalls.find(stall, of: product) { length in
-                let present = try arena ?? Arena(product)
+                let present = try arena ?? Arena(product, running: product.startForStalls?())
                 let isBorne = try present.bears(stall, for: length)
                 arena = isBorne ? present : nil
                 printLine(

@@ -10,6 +10,8 @@ struct Product {
     /// A command whose output holds the version.
     var versionCommand: () throws -> [String]
     var start: () throws -> any Contestant
+    /// Short timers favour a product after a loss, and harm it in a stall.
+    var startForStalls: (() throws -> any Contestant)?
 
     static var all: [Product] {
         let patroni = { [PatroniCluster.newest + "/patroni", "--version"] }
@@ -18,12 +20,17 @@ struct Product {
                 key: "matriarch", name: "Matriarch",
                 versionCommand: { [try Programs.find()["matriarchd"], "--version"] },
                 start: { try ClusterContestant() }),
-            Product(key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni) {
-                try startPatroni(.safest)
-            },
-            Product(key: "patroni-fastest", name: "Patroni, fastest", versionCommand: patroni) {
-                try startPatroni(.quick)
-            },
+            Product(
+                key: "patroni-safest", name: "Patroni, safest", versionCommand: patroni,
+                start: { try startPatroni(.safest) },
+                startForStalls: {
+                    var defaults = PatroniCluster.Settings()
+                    (defaults.synchronousMode, defaults.isStrict) = ("quorum", true)
+                    return try startPatroni(defaults)
+                }),
+            Product(
+                key: "patroni-fastest", name: "Patroni, fastest", versionCommand: patroni,
+                start: { try startPatroni(.quick) }),
             Product(
                 key: "pg_auto_failover", name: "pg_auto_failover",
                 versionCommand: { ["pg_autoctl", "version"] },
