@@ -74,7 +74,7 @@ public struct Configuration: Hashable, Sendable {
 
     // Failover
     public var leaseDuration = Duration.seconds(5)
-    public var leaseExpiry = LeaseExpiry.stop
+    public var leaseExpiry = LeaseExpiry.suspend
     /// Nil: a tenth of the cluster's lease, whatever that is at the time.
     public var heartbeatInterval: Duration?
     public var synchronousMode = SynchronousMode.auto

@@ -15,7 +15,7 @@ extension Setting {
             help: """
                 What happens to a primary whose lease ends while its commits wait for a standby. 'suspend': \
                 its processes are halted for up to 20s, and go on with all sessions if no other member was \
-                promoted. 'stop': they are killed.
+                promoted. 'stop': they are killed. A cluster that was created before release 0.5 has 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,

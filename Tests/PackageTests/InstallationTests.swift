@@ -274,6 +274,18 @@ struct InstallationTests {
         #expect(try cluster.primary().name == primary.name)
     }
 
+    @Test("A primary is suspended until systemd has replaced the other agents", .tags(.installation))
+    func suspension() throws {
+        let cluster = try cluster()
+        let primary = try cluster.primary()
+        primary.waitFor("matriarch config show | grep -E 'synchronous_mode\\W+quorum'")
+        let (lives, others) = (try Lives(primary), cluster.machines.filter { $0.name != primary.name })
+        for other in others { try other.type("systemctl kill --kill-whom=main -s STOP matriarchd") }
+        primary.waitFor("journalctl --quiet MATRIARCH_EVENT=woken | grep -q .")
+        try cluster.waitUntilWhole()
+        #expect(try Lives(primary) == lives)
+    }
+
     @Test(
         "A primary whose machine loses its power is replaced, and joins again when it is back",
         .tags(.installation))

@@ -11,15 +11,16 @@ extension GuardTests {
         let postmaster: Int32
         let stoppedBy: Deadline
 
-        init(for length: Duration = .seconds(60), after prepare: (GuardedPostgres) throws -> Void = { _ in })
-            throws
-        {
+        init(
+            within limit: Duration = .seconds(1), for length: Duration = .seconds(60),
+            after prepare: (GuardedPostgres) throws -> Void = { _ in }
+        ) throws {
             node = try GuardedPostgres(standby: false)
             client = try node.client()
             postmaster = try #require(try node.run(client, primaryUntil: inSeconds(60)).postmaster)
             try prepare(node)
             try client.expectDone(
-                .arm(epoch: 2, deadline: inSeconds(1), then: .suspend(within: .seconds(1), for: length)))
+                .arm(epoch: 2, deadline: inSeconds(1), then: .suspend(within: limit, for: length)))
             let state = try client.expectEvent(.fenced(reason: "suspended"))
             #expect(state.isSuspended && state.epoch == 2 && state.suspensionEnd == state.deadline + length)
             stoppedBy = inSeconds(1.2)
@@ -41,7 +42,7 @@ extension GuardTests {
     @Test func busyAndForkingProcessesAreSuspendedAndOnlyALaterEpochWakesThem() throws {
         var busy: ChildProcess?
         let scene = try Suspended { node in
-            busy = try node.startBusySessions(10)
+            busy = try node.startBusySessions(30)
             _ = try node.query("COPY (SELECT WHERE false) TO PROGRAM 'while :; do (echo >> forks); done &'")
         }
         let (node, client) = (scene.node, scene.client)
@@ -69,6 +70,14 @@ extension GuardTests {
         try scene.settle()
         let child = try #require(try scene.node.processes.first { $0.pid != scene.postmaster })
         kill(toPostmaster ? scene.postmaster : child.pid, SIGCONT)
+        try scene.expectKilled("continued")
+    }
+
+    @Test func aProcessThatRunsAgainIsNotStoppedASecondTime() throws {
+        let scene = try Suspended(within: .seconds(8))
+        let walked = inSeconds(5)
+        waitUntil("the guard has walked several times") { walked.isPast }
+        kill(scene.postmaster, SIGCONT)
         try scene.expectKilled("continued")
     }
 

@@ -37,7 +37,7 @@ final class Scene {
     init(nodes: Int, archives: Bool = false, keepsSessions: Bool = false, operations: [Operation]? = nil)
         throws
     {
-        var settings = ["lease_duration": "2s", "lease_expiry": "suspend"]
+        var settings = ["lease_duration": "2s"]
         if keepsSessions { settings["proxy_sessions"] = "keep" }
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
@@ -151,18 +151,9 @@ final class Scene {
         try? disks[node.name]?.goOn()
     }
 
-    /// A write waits for up to 0.4 s.
     func slowDisk(of node: ClusterNode) throws {
         letDiskGoOn(of: node)
-        slowDisks[node.name] = try Routine("slow-disk", state: ()) { _ in
-            let disk = HangingDisk(madeAt: node.ownVolume)
-            do {
-                try disk.hang()
-                pause(.milliseconds(400))
-                try disk.goOn()
-            } catch { printLine("           the disk of \(node.name) keeps its speed: \(error)") }
-            pause(.milliseconds(100))
-        }
+        slowDisks[node.name] = try HangingDisk(madeAt: node.ownVolume).slowDown()
     }
 
     /// That process of each Postgres there runs for a hundredth of the time.

@@ -128,9 +128,9 @@ final class ProxyLink {
 
     private func route(_ route: Route) {
         newest = route
-        guard let writes = order(route, grace: document?.sessionGrace) else { return }
+        guard let writes = order(route, for: .writes) else { return }
         send(writes, for: .writes)
-        if standby == nil, let reads = order(route) { send(reads, for: .reads) }
+        if standby == nil, let reads = order(route, for: .reads) { send(reads, for: .reads) }
     }
 
     private func send(_ directive: ProxyDirective, for purpose: ProxyPurpose) {
@@ -160,19 +160,25 @@ final class ProxyLink {
         let way = Route.primary(
             epoch: 0, host: nearest.address, port: nearest.postgresPort,
             validUntil: now + lease)
-        guard case .route(var reads)? = order(way) else { return }
+        guard case .route(var reads)? = order(way, for: .reads) else { return }
         reads.others = others().compactMap { address($0.address, $0.postgresPort) }
         send(.route(reads), for: .reads)
     }
 
-    /// - Parameter grace: how long sessions outlive the route, if not for a lease.
-    private func order(_ route: Route, grace: Duration? = nil) -> ProxyDirective? {
+    /// How long sessions outlive their route. Readers are cut only when their server has been silent for
+    /// three times as long, so half of it brings them through the same outage.
+    private func grace(for purpose: ProxyPurpose) -> Duration {
+        let grace = document?.sessionGrace ?? lease
+        return purpose == .writes ? grace : max(lease, grace / 2)
+    }
+
+    private func order(_ route: Route, for purpose: ProxyPurpose) -> ProxyDirective? {
         switch route {
         case .hold(_, .upgrade): return .hold(reason: StandingHold.patient.rawValue)
         case .hold(_, .standbyCluster): return .hold(reason: StandingHold.lasting.rawValue)
         case .hold(let reason, _): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
-            return self.order(epoch, host, port, validUntil, cutAt: validUntil + (grace ?? lease))
+            return self.order(epoch, host, port, validUntil, cutAt: validUntil + grace(for: purpose))
         case .stay(let epoch, let host, let port, let until, _):
             return self.order(epoch, host, port, BootClock.now(), cutAt: until)
         }

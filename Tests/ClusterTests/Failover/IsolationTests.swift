@@ -54,7 +54,10 @@ extension RealPostgres {
                     }, seenBy: [primary], within: Arena.timeout)
                 try cluster.until("some leases have passed") { Moment.current - fault > Arena.lease * 3 }
                 // Its 5432 leads nowhere: open sessions are cut, new ones wait.
-                #expect(throws: SessionError.self) { try client.run("select 1", within: .seconds(10)) }
+                let end = #expect(throws: SessionError.self) {
+                    try client.run("select 1", within: Arena.timeout)
+                }
+                if case .timedOut? = end { Issue.record("the session was never cut") }
                 #expect(throws: SessionError.self) { try Session(lonely.entrance, within: .seconds(2)) }
                 try clients.expect("while it is cut off")
                 try lonely.heal()

@@ -215,7 +215,7 @@ extension RealPostgres {
         }
 
         // row 4
-        @Test("The agent is killed and stays away: its guard ends Postgres before another writes")
+        @Test("The agent is killed and stays away: its guard halts Postgres before another writes")
         func agentAway() throws {
             try Arena.trial { cluster, trial in
                 let lost = try cluster.primary()
@@ -223,10 +223,11 @@ extension RealPostgres {
                 try lost.kill(.agent)
                 let others = cluster.others(than: lost)
                 try cluster.until(.primary(isNot: lost.name), seenBy: others, within: Arena.timeout)
-                #expect(!Processes.isAlive(postmaster))
+                #expect(!Processes.isAlive(postmaster) || ProcessTable.entry(postmaster.pid)?.state == "T")
                 try trial.writesGoOn()
                 try lost.start()
                 try cluster.until(.replica(lost.name), within: Arena.timeout)
+                #expect(!Processes.isAlive(postmaster))
                 try trial.expectNothingLost()
             }
         }

@@ -9,7 +9,7 @@ extension RealPostgres {
         private func trial(
             lease: Duration = Arena.lease, sessions: String = "close", _ body: (Cluster, Trial) throws -> Void
         ) throws {
-            let settings = ["lease_expiry": "suspend", "proxy_sessions": sessions]
+            let settings = ["proxy_sessions": sessions]
             try Arena.trial(on: try Arena.makeCluster(lease: lease, settings: settings), once: .counted(2)) {
                 cluster, trial in
                 try Arena.untilPromisesAreOver(cluster, lease: lease)
@@ -25,6 +25,7 @@ extension RealPostgres {
                 try Session($0, within: Arena.timeout)
             }
             for session in sessions { try session.run("begin; create temp table kept as select 7") }
+            let readers = try cluster.nodes.map { try Session($0.readers, within: Arena.timeout) }
             let before = primary.log().count
             try fault(primary)
             try trial.writesGoOn(through: cluster.entrances)
@@ -33,6 +34,7 @@ extension RealPostgres {
                 try session.run("commit", within: Arena.timeout)
                 #expect(try session.value("table kept") == "7")
             }
+            for reader in readers { #expect(try reader.value("select 7", within: Arena.timeout) == "7") }
             let told = primary.log().dropFirst(before)
             #expect(told.contains("event=writes-stuck") == told.contains("event=writes-again"))
             #expect(!told.contains("event=durability") && !told.contains("event=postgres-hung"))
@@ -81,6 +83,23 @@ extension RealPostgres {
                 for (stall, seconds) in Stall.allCases.map({ ($0, 4) }) + [(.network, 15), (.standbys, 15)] {
                     try expectBorne(trial) { try cluster.suffer(stall, for: .seconds(seconds), primary: $0) }
                 }
+            }
+        }
+
+        @Test("With lease_expiry = stop the primary is killed at the deadline", .tags(.slow))
+        func stop() throws {
+            try trial { cluster, trial in
+                let primary = try cluster.primary()
+                try primary.order("config", "set", "lease_expiry=stop")
+                let postmaster = try primary.process(.postmaster)
+                try primary.cut(.everything)
+                try cluster.until(
+                    .primary(isNot: primary.name), seenBy: cluster.others(than: primary),
+                    within: Arena.timeout)
+                #expect(!Processes.isAlive(postmaster))
+                try primary.heal()
+                try cluster.until(.replica(primary.name), within: Arena.timeout)
+                try trial.writesGoOn()
             }
         }
 

@@ -65,6 +65,20 @@ extension RealPostgres {
         }
 
         @Test(
+            "Among voters of the last release a primary is suspended, and nothing is lost",
+            .enabled(if: previous != nil, hint), arguments: [Stall.network, .standbys])
+        func suspension(_ stall: Stall) throws {
+            let old = try Build(in: try #require(Self.previous))
+            try Arena.trial(on: try Arena.makeCluster(), once: .counted(2)) { cluster, trial in
+                let (upgrade, primary) = (Upgrade(cluster: cluster, trial: trial), try cluster.primary())
+                for node in cluster.others(than: primary) { try upgrade.install(old, on: node) }
+                try cluster.suffer(stall, for: Arena.lease * 2, primary: primary)
+                try upgrade.untilRepaired()
+                #expect(primary.log().contains("event=suspended"))
+            }
+        }
+
+        @Test(
             "The leadership moves to a region of the last release, and back",
             .enabled(if: previous != nil, hint))
         func region() throws {
@@ -130,7 +144,7 @@ private struct Upgrade {
     }
 
     /// As a package does: the agent is replaced; guard, proxy and Postgres go on.
-    private func install(_ build: Build, on node: ClusterNode) throws {
+    func install(_ build: Build, on node: ClusterNode) throws {
         try node.install(build.programs)
         try node.kill(.agent)
         try node.start()
@@ -161,7 +175,7 @@ private struct Upgrade {
     }
 
     /// Each node is asked until it answers: before that, the others may tell of the agent that it had before.
-    private func untilRepaired() throws {
+    func untilRepaired() throws {
         for node in cluster.nodes {
             try cluster.until(cluster.bearsALoss, seenBy: [node], within: Arena.timeout)
         }
