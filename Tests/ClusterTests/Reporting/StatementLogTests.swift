@@ -34,7 +34,7 @@ extension RealPostgres {
         }
 
         @Test(
-            "pgaudit records a user's statements, and nothing of an idle cluster", .tags(.slow),
+            "pgaudit records a user's statements, and nothing of an idle cluster", .tags(.clients),
             .enabled(if: hasPgaudit, "needs pgaudit for this version of PostgreSQL"))
         func audit() throws {
             let cluster = try Arena.makeCluster(nodes: 2)

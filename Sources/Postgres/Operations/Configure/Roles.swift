@@ -10,8 +10,9 @@ struct Roles {
 
     /// Opens a session for maintaining roles. On a primary it is in a database that the agent may stay in,
     /// and the agent's own role is repaired first if somebody has locked it out.
-    func openRepairSession(_ credentials: Credentials?) throws -> Connection {
+    func openRepairSession(_ credentials: Credentials?, pausesLogging: Bool = false) throws -> Connection {
         var session = try context.openSession()
+        if pausesLogging { try session.pauseLogging(until: context.deadline) }
         if Files.exists(instance.standbySignal) { return session }
         // The first primary of a standby cluster makes its role before pg_hba names it.
         if let credentials, session.user != credentials.adminRole,
@@ -30,6 +31,7 @@ struct Roles {
         guard try session.isBorrowed || AgentDatabase.isLimited(session, until: context.deadline) else {
             return session
         }
+        try session.resumeLogging(until: context.deadline)
         do { return try AgentDatabase(instance: instance).leave(session) } catch {
             Log.warning("the agent stays in the database \(session.database)", [("error", "\(error)")])
             return session

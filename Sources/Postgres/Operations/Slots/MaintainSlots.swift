@@ -9,8 +9,8 @@ struct MaintainSlots {
     ///
     /// - Parameter found: the slots that exist afterwards, also when the round failed in part.
     func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
-        let session = try Roles(context: context).openRepairSession(context.verified.credentials)
-        try session.pauseLogging(until: context.deadline)
+        let session = try Roles(context: context).openRepairSession(
+            context.verified.credentials, pausesLogging: true)
         try PhysicalSlots(context: context).maintainPhysical(session, care.physical)
         let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
         var failure: (any Error)?
