@@ -11,6 +11,8 @@ struct MaintainSlots {
     func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
         let session = try Roles(context: context).openRepairSession(
             context.verified.credentials, pausesLogging: true)
+        // A repair resumes the logging, or ends in another session.
+        if !session.isLoggingPaused { try session.pauseLogging(until: context.deadline) }
         try PhysicalSlots(context: context).maintainPhysical(session, care.physical)
         let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
         var failure: (any Error)?
