@@ -150,17 +150,22 @@ guard let built = try run(build, in: tree, mutant: 0, limit: 3600), built.isWell
     fail("the copy does not build: see \(tree)/output.log")
 }
 let bundle = "\(tree)/.build/debug/matriarchPackageTests.xctest"
+// A run that never ends counts as noticed, so its limit must be far above the time of a sound one.
+var limits: [String: TimeInterval] = [:]
 for stage in stages(bundle) {
+    let began = Date()
     guard let sound = try run(stage.words, in: tree, mutant: 0, limit: 1200), sound.isWell else {
         fail("without any mistake \(stage.name) fail: see \(tree)/output.log")
     }
+    limits[stage.name] = 3 * Date().timeIntervalSince(began)
 }
 var survivors: [String] = []
 for (index, mutant) in all.enumerated() {
     guard wanted.isEmpty || wanted.contains(where: { mutant.name.contains($0) }) else { continue }
     var notice: String?
     for stage in stages(bundle) where notice == nil {
-        let result = try run(stage.words, in: tree, mutant: index + 1, limit: 300)
+        let limit = max(300, limits[stage.name, default: 0])
+        let result = try run(stage.words, in: tree, mutant: index + 1, limit: limit)
         if result?.isWell != true {
             notice = "\(stage.name): \(result.map { complaint(in: $0.0) } ?? "never ended")"
         }
