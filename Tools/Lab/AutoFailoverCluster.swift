@@ -50,7 +50,9 @@ public final class AutoFailoverCluster: Rival {
                 "/usr/bin/pg_autoctl", "config", "set", "timeout.network_partition_timeout",
                 Self.partitionTimeout)
         }
-        try machine.serve("/usr/bin/pg_autoctl", "run")
+        // The unit that `pg_autoctl show systemd` prints has Restart=always.
+        let unit = "while :; do /usr/bin/pg_autoctl run; echo exited with $?; sleep 0.1; done"
+        try machine.serve("/bin/sh", "-c", unit, hasOwnIPC: true)
     }
 
     /// Admits the laboratory's clients, and changes these settings of Postgres.

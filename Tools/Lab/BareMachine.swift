@@ -90,19 +90,20 @@ public final class BareMachine: Sendable {
 
     /// Starts a program that belongs to this machine: each return of the power starts it again.
     ///
-    /// - Parameter condition: a line of shell; the program starts once that succeeds.
-    public func serve(_ words: String..., after condition: String? = nil) throws {
+    /// - Parameters:
+    ///   - condition: a line of shell; the program starts once that succeeds.
+    ///   - hasOwnIPC: its System V semaphores end with it, as they do with a real machine's power.
+    public func serve(_ words: String..., after condition: String? = nil, hasOwnIPC: Bool = false) throws {
         let wait =
             condition.map { ["sh", "-c", "until \($0); do sleep 0.05; done; exec \"$@\"", "sh"] } ?? []
-        let all = wait + words
+        let all = (hasOwnIPC ? ["unshare", "--ipc"] : []) + prefix + wait + words
         try services.withLock { $0.append(Service(program: words[0], words: all, process: try spawn(all))) }
     }
 
-    private func spawn(_ words: [String]) throws -> ChildProcess {
+    private func spawn(_ all: [String]) throws -> ChildProcess {
         let log = open(logPath, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
         if log < 0 { throw LabError("open \(logPath): \(errorText())") }
         defer { close(log) }
-        let all = prefix + words
         return try Registry.whileOpen {
             try ChildProcess.spawn(
                 executable: try Tool.path(all[0]), arguments: Array(all.dropFirst()),
