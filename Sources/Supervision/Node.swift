@@ -40,6 +40,7 @@ public struct Node: Sendable {
     var leadership: Leadership?
     var failover: Failover
     var rollCall = RollCall()
+    var relocation = Relocation()
     var switchover = Switchover()
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
@@ -179,6 +180,7 @@ public struct Node: Sendable {
         let isBusy =
             isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
+        seekMovedVoters()
         seekCluster()
         seekVerdict()
         callRoll()
@@ -259,6 +261,7 @@ public struct Node: Sendable {
             if former?.document.generation != document?.generation { archiving.generationChanged() }
             followUpgrade(after: former?.document)
         }
+        reviewBinding()
         for effect in ordered { carryOut(effect) }
         if case .candidate = raft.role { peers.campaigning(at: now) }
     }

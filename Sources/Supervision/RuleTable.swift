@@ -17,6 +17,8 @@ extension Rule {
         restartPostgres,
         // Nodes that do not belong to a cluster.
         noCluster, removed, notAMember,
+        // Most voters have new addresses.
+        relocate,
         // A major upgrade: the leader moves it on, and each member brings its data in line.
         abandonUpgrade, prepareUpgrade, holdClients, stopForUpgrade, beginConversion, convert, switchVersion,
         rollBackVersion, undoUpgrade, tidyUpgrade, relink, awaitUpgrade, stopOtherSystem, install,

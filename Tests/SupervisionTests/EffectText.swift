@@ -55,6 +55,8 @@ enum EffectText {
         case .rolledBack(let verdict): "you were at state \(verdict.reached) before"
         case .command(let id, _): "command \(id)"
         case .commandAnswer(let id, let answer): "command \(id) \(text(answer))"
+        case .news where envelope.claim != nil:
+            "is at \(envelope.claim?.member.address ?? ""), bound to \(envelope.claim?.agents ?? [])"
         case .news: envelope.rollCall.map { $0.accepted.map { "untouched, with \($0)" } ?? "roll call" }
         case .question, .reply: nil
         }

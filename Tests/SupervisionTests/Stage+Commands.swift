@@ -48,6 +48,7 @@ extension Stage {
         case "vote": ask(command, member)
         case "roll-call", "untouched": try rollCall(command, member)
         case "join": join(command, member)
+        case "claim": claim(command, member)
         case "founder":
             var hello = FounderHello(
                 member: Words(command).peer(member), expected: try command.number("expect"),

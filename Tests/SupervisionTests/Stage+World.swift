@@ -109,6 +109,17 @@ extension Stage {
         feed(.received(envelope, from: sender, channel: 9))
     }
 
+    func claim(_ command: ScriptCommand, _ member: MemberID) {
+        var envelope = Envelope(cluster: document?.clusterID, body: .news)
+        let agents = command["agents"]?.split(separator: ",").compactMap { BootNonce($0) }
+        envelope.claim = AddressClaim(member: Words(command).peer(member), agents: agents)
+        let nonce = command["nonce"].flatMap { BootNonce($0) } ?? 7
+        feed(
+            .received(
+                envelope, from: Sender(member: member, instance: sender(member).instance, nonce: nonce),
+                channel: 9))
+    }
+
     func rollCall(_ command: ScriptCommand, _ member: MemberID) throws {
         var envelope = Envelope(cluster: document?.clusterID, body: .news)
         let isAnswer = command.name == "untouched"

@@ -43,15 +43,21 @@ extension Node {
     /// Keeps links to all members of the document. A node that is not listed, or has moved, also uses the
     /// addresses from its settings and from redirects.
     mutating func connectPeers(_ document: ClusterDocument?) {
-        let addresses: [PeerAddress]
-        if let document, document.instance(of: me) == instance, !hasMoved {
-            addresses = (document.members.filter { $0.id != me } + document.leftBehind)
-                .map { PeerAddress(member: $0.id, host: $0.address, port: $0.peerPort) }
+        let forced = raft.isGenerationCommitted ? nil : raft.hard.accepted?.document.members
+        let newer = relocation.binding?.members ?? forced ?? []
+        var addresses = (document?.members ?? []).filter { $0.id != me }.map { member in
+            (newer.first { $0.id == member.id } ?? member).peerAddress
+        }
+        if let document, document.instance(of: me) == instance, !hasMoved || relocation.binding != nil {
+            addresses += document.leftBehind.map(\.peerAddress)
+        } else if hasMoved, raft.isForsaken, forced == nil {
+            // Members may have taken each other's addresses, so any of them may answer at each.
+            addresses = (addresses + claimants.map(\.peerAddress) + settings.seeds + joining.hintedPeers).map
+            {
+                PeerAddress(member: nil, host: $0.host, port: $0.port)
+            }
         } else {
-            let known = document?.members.filter { $0.id != me } ?? []
-            addresses =
-                settings.seeds + joining.hintedPeers
-                + known.map { PeerAddress(member: $0.id, host: $0.address, port: $0.peerPort) }
+            addresses += settings.seeds + joining.hintedPeers
         }
         if peers.link(to: addresses) { emit(.connect(peers.links)) }
     }

@@ -13,6 +13,7 @@ extension Node {
         {
             return tellRemoved(channel)
         }
+        noteVoice(of: sender, nil)
         if case .rolledBack(let verdict) = envelope.body { return takeVerdict(verdict, from: sender) }
         if let life = envelope.life, isRolledBack(sender, life) {
             return tellRolledBack(sender, on: channel)
@@ -25,7 +26,7 @@ extension Node {
         case .foundingProposal(let proposal): takeProposal(proposal, from: sender, on: channel)
         case .foundingGrant(let cluster): takeGrant(cluster, from: sender)
         case .consensus(let message):
-            guard accepts(sender, message) else { return }
+            guard accepts(sender, message), !isBarredByBinding(message, from: sender) else { return }
             // A vote counts only on the link that the candidate itself opened to the voter's address on
             // record.
             if case .voteAnswer = message, channel != nil { return }
@@ -42,6 +43,7 @@ extension Node {
         case .news:
             guard isMember(sender) else { return }
             if let report = envelope.report { hear(report, from: sender) }
+            noteVoice(of: sender, envelope.claim)
             if let word = envelope.rollCall { take(word, from: sender, on: channel) }
         case .question, .reply, .rolledBack: break
         }

@@ -48,8 +48,10 @@ extension Node {
         // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
-        if record.address != settings.member.address, !isOnlyVoter {
-            let text = "the cluster knows it at \(record.address), it is at \(settings.member.address)"
+        if record.peerAddress != settings.member.peerAddress, !isOnlyVoter, !relocation.isAgreed(by: me) {
+            let isPort = record.address == settings.member.address
+            let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
+            let text = "the cluster knows it at \(places[0]), it is at \(places[1])"
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }

@@ -89,7 +89,7 @@ extension Node {
                 + "to elect one"
             return .tryAgain(reason)
         }
-        guard document.voters.isMajority(isReachable),
+        guard document.voters.isMajority({ isReachable($0) && !hasMoved($0, document) }),
             document.voters.all.contains(where: {
                 isReachable($0) && holdsValidData($0) && isPartOfHistory($0, document)
                     && mayLead($0, document) && !hasMoved($0, document) && isFit($0)
@@ -102,12 +102,12 @@ extension Node {
 
     /// The records that members report of themselves, which no leader was there to put into the document.
     private func newcomers(_ document: ClusterDocument) -> [Member] {
-        ([ownRecord] + pendingJoins.map(\.member)).filter { document.instance(of: $0.id) == $0.instance }
+        ([ownRecord] + claimants).filter { document.instance(of: $0.id) == $0.instance }
     }
 
     /// Whether the member is at another address than the document says, and so does not stand for election.
     private func hasMoved(_ member: MemberID, _ document: ClusterDocument) -> Bool {
-        newcomers(document).contains { $0.id == member && $0.address != document.member(member)?.address }
+        newcomers(document).contains { $0.id == member && isElsewhere($0) }
     }
 
     private func mayLead(_ member: MemberID, _ document: ClusterDocument) -> Bool {
@@ -210,6 +210,7 @@ extension Node {
 
     /// What an operator can do when this member hears neither a leader nor a majority; nil otherwise.
     var forsakenReason: String? {
+        if let moved = relocationBlockage { return "\(moved.reason): \(moved.remedy ?? "")" }
         guard raft.isForsaken, isInCluster, let document = raft.hard.accepted?.document,
             document.systemIdentifier != nil, !document.voters.isMajority(isReachable)
         else { return nil }

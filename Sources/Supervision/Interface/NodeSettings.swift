@@ -42,6 +42,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var unfitForQuorum: String?
     /// With a shorter lease the guard can't keep its watchdog fed; nil without one.
     public var leastLease: Duration?
+    /// What the check `settings` has found.
+    public var faults: [ReadinessFault] = []
     /// How much later this member replays WAL as a standby.
     public var replayDelay: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.

@@ -5,6 +5,8 @@ public enum ReadinessCheck: String, CaseIterable, Sendable {
     case login, tls, rules, libraries, writes, programs, start, space, proxy, replication, checksums
     // The node concludes these from what it knows.
     case postgres, state, agent, role, replay
+    /// The agent would start again with its settings, and the machine has the member's address.
+    case settings
     /// The running Postgres has not been tried yet.
     case pending
 }

@@ -55,7 +55,7 @@ extension Node {
     }
 
     /// Whether the document has an outdated address for this member.
-    var hasMoved: Bool { myRecord.map { $0.address != settings.member.address } ?? false }
+    var hasMoved: Bool { myRecord.map { $0.peerAddress != settings.member.peerAddress } ?? false }
 
     /// What the settings say of this node.
     var ownRecord: Member {

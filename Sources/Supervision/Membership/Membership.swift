@@ -43,12 +43,17 @@ extension ClusterDocument {
         var next = self
         if members.count == 1 { next.primaryRegion = member.region }
         if self.member(member.id)?.region != member.region { next.relays.removeAll { $0 == member.id } }
-        return next.changing(member.id) { known in
-            (known.address, known.postgresPort, known.peerPort) = (
-                member.address, member.postgresPort, member.peerPort
-            )
+        return next.moving(member).changing(member.id) { known in
             (known.region, known.tags) = (member.region, member.tags)
             (known.keyFingerprint, known.zone) = (member.keyFingerprint, member.zone)
+        }
+    }
+
+    /// The document with the member's new address and ports.
+    func moving(_ member: Member) -> ClusterDocument {
+        changing(member.id) { known in
+            known.address = member.address
+            (known.postgresPort, known.peerPort) = (member.postgresPort, member.peerPort)
         }
     }
 

@@ -39,6 +39,7 @@ public struct Envelope: Hashable, Codable, Sendable {
     /// How far the sender's state file has got. The caller that sends the envelope fills this in.
     public var life: StateSequence?
     public var rollCall: RollCallWord?
+    public var claim: AddressClaim?
 
     public init(cluster: String?, body: Body) {
         self.cluster = cluster

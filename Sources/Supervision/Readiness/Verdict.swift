@@ -58,9 +58,9 @@ extension Node {
 
     /// Called once in each step, before the rules.
     mutating func judgeReadiness() {
-        guard let found = readiness.found else { return }
+        guard let found = readiness.found else { return readiness.judged(settings.faults, at: now) }
         let own = found.filter { !$0.isOf(.proxy) || triesProxy }
-        readiness.judged(own + replicationFaults + knownFaults, at: now)
+        readiness.judged(own + replicationFaults + knownFaults + settings.faults, at: now)
     }
 
     /// A connection that fails counts against its target, which could not be that member's primary. It
@@ -148,7 +148,7 @@ extension Node {
     /// Raises an alarm for each check that begins to fail, once that has lasted. A fault that the agent is
     /// about to repair, and that keeps no client out, is routine for longer.
     mutating func watchReadiness() {
-        guard readiness.isProven(at: now) else { return }
+        guard readiness.isProven(at: now) || view.isWitness else { return }
         // Those of other probes have their own alarms.
         let faults = readiness.verdict.filter { !$0.isOf(.postgres) && !$0.isOf(.state) }
         if faults.isEmpty {

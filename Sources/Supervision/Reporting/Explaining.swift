@@ -104,7 +104,7 @@ extension Node {
                     remedy: remedy(forUnwritable: primary, reason: told, document))
             ]
         }
-        if let silence = missingMajority(document) { return [silence] }
+        if let blockage = relocationBlockage ?? missingMajority(document) { return [blockage] }
         if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
         guard let leader = heardLeader else { return [election] + failedMembers(status) }
