@@ -168,6 +168,7 @@ extension PeerNetwork {
         if let last = dialer.lookedUp, now - last < limits.lookup { return }
         dialer.isLookingUp = true
         let endpoint = dialer.endpoint
+        if dialer.addresses.isEmpty { dialer.addresses = resolver.known(endpoint.host, port: endpoint.port) }
         resolver.resolve(endpoint.host, port: endpoint.port) { [weak self, weak dialer] answer in
             guard let self, let dialer else { return }
             if let failure = answer.failure {

@@ -82,6 +82,25 @@ public enum ProcessTable {
         return path.hasSuffix(gone) ? (String(path.dropLast(gone.count)), true) : (path, false)
     }
 
+    /// The names of the shared libraries that a process has loaded, and that were replaced or removed since.
+    /// Empty when the process can't be seen.
+    public static func replacedLibraries(_ pid: Int32) -> [String] {
+        let maps = (try? Files.readAll("/proc/\(pid)/maps", limit: 1 << 24)) ?? []
+        let gone = Array(" (deleted)".utf8)
+        let names = maps.split(separator: UInt8(ascii: "\n")).compactMap { line -> String? in
+            guard line.suffix(gone.count).elementsEqual(gone),
+                let slash = line.lastIndex(of: UInt8(ascii: "/"))
+            else { return nil }
+            return String(decoding: line[(slash + 1)...].dropLast(gone.count), as: UTF8.self)
+        }
+        return Set(names).filter { $0.split(separator: ".").dropFirst().contains("so") }.sorted()
+    }
+
+    /// Whether a process runs a program or a library that was replaced on the disk.
+    public static func isOutdated(_ pid: Int32) -> Bool {
+        program(pid)?.isReplaced == true || !replacedLibraries(pid).isEmpty
+    }
+
     /// With which words a process was started, its own name first; nil when that can't be seen.
     public static func arguments(_ pid: Int32) -> [String]? {
         guard let bytes = try? Files.readAll("/proc/\(pid)/cmdline", limit: 1 << 20), !bytes.isEmpty else {

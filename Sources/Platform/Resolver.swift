@@ -16,7 +16,7 @@ public final class Resolver {
     }
 
     private let worker: WorkerThread
-    private var lastGood: [String: [SocketAddress]] = [:]
+    public private(set) var lastGood: [String: [SocketAddress]] = [:]
     private var memory: AddressMemory?
     private var waiting: [String: [(port: UInt16, completion: (Answer) -> Void)]] = [:]
 
@@ -44,6 +44,11 @@ public final class Resolver {
         } catch {
             finish(host, .init(addresses: [], failure: "\(error)"))
         }
+    }
+
+    /// The last good addresses of a name, also from before this start. A look-up may take half a minute.
+    public func known(_ host: String, port: UInt16) -> [SocketAddress] {
+        lastGood[host]?.map { $0.withPort(port) } ?? []
     }
 
     public func stop() {

@@ -126,6 +126,13 @@ public enum Sockets {
         } catch { return error.code != ENOENT && error.code != ECONNREFUSED }
     }
 
+    /// The process that listens on a Unix socket for packets; nil when none does.
+    public static func listener(at path: String) -> Int32? {
+        guard let socket = try? connect(to: .unix(path), kind: .packets) else { return nil }
+        defer { close(socket) }
+        return (try? peerCredentials(socket).pid).flatMap { $0 > 0 ? $0 : nil }
+    }
+
     /// How a connect ended: nil when it is established.
     public static func connectionError(_ fd: Int32, to address: SocketAddress? = nil) -> SystemError? {
         var code: Int32 = 0

@@ -8,10 +8,14 @@ extension Machine {
     }
 
     /// Debian 13's pgBackRest, where the chosen Postgres is too new for Debian 12's and
-    /// scripts/pgbackrest has run.
+    /// scripts/pgbackrest has run. For 19 it is sid's.
     var unpackedPgBackRest: String? {
         guard let major = try? PostgresInstallation.chosen().major, major > 15 else { return nil }
-        return Machine.newestPgBackRest
+        return Machine.unpackedPgBackRest(for: major)
+    }
+
+    public static func unpackedPgBackRest(for major: Int) -> String? {
+        major < 19 ? newestPgBackRest : fetched("pgbackrest-sid/usr/bin/pgbackrest")
     }
 
     public static var newestPgBackRest: String? { fetched("pgbackrest/pgbackrest") }

@@ -84,11 +84,15 @@ public final class ClusterNode: Sendable {
         try installation.machine.makeDirectory("\(ownVolume)/\(name)")
     }
 
-    /// The words before a command line that put the own disk in its place for it.
+    /// The words before a command line that put the own disk in its place for it, and the files `hosts` and
+    /// `resolv.conf` if the node's directory has them.
     private var withVolume: [String] {
-        guard let volume = installation.volume else { return [] }
+        let files = ["hosts", "resolv.conf"].map { ("\(directory)/\($0)", "/etc/\($0)") }
+        let mounts =
+            (installation.volume.map { [(ownVolume, $0)] } ?? []) + files.filter { Files.exists($0.0) }
+        if mounts.isEmpty { return [] }
         let script = "mount --bind \"$0\" \"$1\" && shift && exec \"$@\""
-        return ["unshare", "--mount", "sh", "-c", script, ownVolume, volume]
+        return ["unshare", "--mount"] + mounts.flatMap { ["sh", "-c", script, $0.0, $0.1] }
     }
 
     public func write(_ configuration: NodeConfiguration) throws {

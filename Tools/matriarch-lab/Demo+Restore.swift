@@ -51,6 +51,6 @@ extension Machine {
             let minor = said.firstMatch(of: #/ 2\.(\d+)/#).flatMap({ Int($0.1) }),
             let major = try? PostgresInstallation.chosen().major
         else { return false }
-        return minor >= [16: 46, 17: 52, 18: 55][major] ?? 0
+        return minor >= [16: 46, 17: 52, 18: 55, 19: 60][major] ?? 0
     }
 }

@@ -62,6 +62,7 @@ SETUP = [
         needs_root=True,
     ),
     Stage("Ansible", "scripts/dependencies ansible", after=("tools",), share=1),
+    Stage("newest Ansible", "scripts/ansible", share=1, needs_root=True),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage(
@@ -82,7 +83,7 @@ SETUP = [
     ),
     *(
         Stage(f"fetch {major}", f"scripts/postgres {major}", share=1, optional=True)
-        for major in OTHER_MAJORS
+        for major in (*OTHER_MAJORS, 19)
     ),
     Stage(
         "build release",
@@ -332,8 +333,11 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             replace(
                 ansible,
                 name="ansible on 13",
-                after=(*ALL_BUILT, "Debian 13 image", "Ansible"),
-                variables={"DEBIAN_RELEASE": "13"},
+                after=(*ALL_BUILT, "Debian 13 image", "Ansible", "newest Ansible"),
+                variables={
+                    "DEBIAN_RELEASE": "13",
+                    "ANSIBLE_BIN": "/var/cache/matriarch-test/ansible/bin",
+                },
             ),
             replace(
                 package,
@@ -435,6 +439,18 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             on_major(18, misconfiguration),
             on_major(18, failover_slots),
             *whole_major(18),
+        ],
+        "19": [
+            on_major(19, misconfiguration),
+            on_major(19, failover_slots),
+            on_major(19, Stage("state", tests=("SessionState",), after=ALL_BUILT)),
+            replace(
+                upgrade,
+                name="upgrade to 19",
+                after=(*ALL_BUILT, "fetch 19"),
+                variables={"UPGRADE_TO": "19"},
+            ),
+            *whole_major(19),
         ],
         "crowd": [
             replace(crowd, name="many members", tests=tagged("manyMembers")),

@@ -19,7 +19,11 @@ struct ReleasedAccess {
 
     var hba: String {
         let replication = "\"\(credentials.replicationRole)\""
-        let sources = AccessRules.sources(member.dataMembers.map(\.address) + ["127.0.0.1", "::1"])
+        let addresses = member.dataMembers.map(\.address).flatMap { host in
+            let found = HostAddresses.ofMember(at: host)
+            return found.isEmpty ? [host] : found
+        }
+        let sources = AccessRules.sources(addresses + ["127.0.0.1", "::1"])
         let kind = isEncrypted ? "hostssl" : "host"
         let own =
             [

@@ -154,7 +154,9 @@ public struct AccessFile: Hashable, Codable, Sendable {
         {
             throw AccessError("the file is UTF-16, UTF-32 or no text: save it as UTF-8")
         }
-        let body = bytes.withoutByteOrderMark
+        let saved = bytes.withoutByteOrderMark
+        // Beside LF, Postgres takes CR for a blank.
+        let body = saved.contains(UInt8(ascii: "\n")) ? saved : saved.withUnixLineEnds[...]
         var lines: [String] = []
         for var line in body.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
             while line.last == UInt8(ascii: "\r") { line.removeLast() }

@@ -8,6 +8,7 @@ package struct AccessRules {
     package static let ownMaps = [map, "members"]
 
     static let heading = "# Written by matriarchd; changes are lost."
+    static let nameHeading = "# A member's addresses are those of "
     private static let aliasHeading =
         "# The cluster's rules for clients of the proxy, by the alias of their address."
     private static let unaliasedHeading =
@@ -41,7 +42,9 @@ package struct AccessRules {
     private var classes: ClientClasses?
     /// Why the rules are left out.
     private var failure: String?
-    private var own = OwnNetworks()
+    private var own: OwnNetworks
+    /// The members' addresses that are host names. `configuration` has their numeric addresses instead.
+    private let memberNames: [String]
 
     /// - Parameter named: the addresses of host names that are not to be looked up again.
     private init(
@@ -56,12 +59,17 @@ package struct AccessRules {
             throw PostgresError.refused(
                 "writing pg_hba", "the role name '\(name)' holds a quote or a line break")
         }
-        (self.configuration, self.instance) = (configuration, instance)
+        // For a name in pg_hba, Postgres would look up each client's address before it compares the role.
+        var own = configuration.security?.access == nil ? OwnNetworks() : try OwnNetworks.read()
+        own.named = named
+        own.resolve(members: configuration.memberAddresses)
+        memberNames = configuration.memberAddresses.filter { own.numeric($0) != [$0] }
+        configuration.memberAddresses = configuration.memberAddresses.flatMap(own.numeric)
+        configuration.unaliasedAddresses = configuration.unaliasedAddresses.flatMap(own.numeric)
+        (self.configuration, self.instance, self.own) = (configuration, instance, own)
         isRunning = Postmaster.find(instance) != nil
         present = (try? Files.readText(Self.hbaFile(instance))) ?? ""
         guard let security = configuration.security, let policy = security.access else { return }
-        own = try OwnNetworks.read()
-        own.named = named
         // Rules that failed are tried again at a start, and in a new revision.
         if isRunning, present.contains(revisionLine + "\n") { failure = Self.reason(in: present) }
         if failure == nil { take(policy) }
@@ -133,7 +141,8 @@ package struct AccessRules {
         let login = ReplicationLogin(configuration, instance)
         let names =
             Self.identText(configuration) + login.identLines + Self.text(client?.identLines ?? [])
-        let rules = hbaText(login, former: former)
+        let heading = ([Self.heading] + memberNames.map { Self.nameHeading + $0 }).joined(separator: "\n")
+        let rules = heading + hbaText(login, former: former).dropFirst(Self.heading.count)
         let isSame = rules == present && names == (try? Files.readText(Self.identFile(instance)))
         if !isSame, client != nil || present.contains(Self.rulesHeading) {
             try Files.replace(Self.pendingMarker(instance), "")

@@ -1,10 +1,11 @@
-internal import Platform
+package import Platform
 internal import Synchronization
 
-/// The addresses that the host names in access rules stand for (docs/internals/access.md: Host names).
+/// The addresses that the host names of members and in access rules stand for
+/// (docs/internals/access.md: Host names).
 ///
 /// Each name is looked up on a thread of its own, so that a silent name server delays no failover.
-enum HostAddresses {
+package enum HostAddresses {
     typealias Table = [String: [IPNetwork]]
 
     /// Stands before a name that is a member's `node_address`, and so needs no reverse look-up.
@@ -28,6 +29,33 @@ enum HostAddresses {
     private static let entries = Mutex<[String: Entry]>([:])
     /// What the generated pg_hba of each data directory was written with.
     private static let written = Mutex<[String: Table]>([:])
+
+    /// The last good answers for members' names, which count until a look-up succeeds.
+    private static let remembered = Mutex<Table>([:])
+
+    /// Takes the answers that an earlier agent has had.
+    package static func remember(_ members: [String: [SocketAddress]]) {
+        remembered.withLock { table in
+            for (name, found) in members { table[memberMark + name] = networks(found) }
+        }
+    }
+
+    /// The numeric addresses of a member's `node_address`; none when its name was never resolved.
+    package static func ofMember(at host: String) -> [String] {
+        var own = OwnNetworks()
+        own.resolve(members: [host])
+        return own.numeric(host)
+    }
+
+    /// The parameters with which libpq reaches a member without a name server.
+    static func parameters(ofMemberAt host: String) -> [String: String] {
+        let addresses = ofMember(at: host)
+        if addresses.isEmpty || addresses == [host] { return ["host": host] }
+        return [
+            "host": addresses.map { _ in host }.joined(separator: ","),
+            "hostaddr": addresses.joined(separator: ","),
+        ]
+    }
 
     static func table(of names: Set<String>) -> Table {
         guard !names.isEmpty else { return [:] }
@@ -58,7 +86,7 @@ enum HostAddresses {
         entries.withLock { all in
             all = all.filter { !$0.value.keptUntil.isPast || $0.value.nextLookUp == nil }
             for name in names {
-                var entry = all[name] ?? Entry()
+                var entry = all[name] ?? firstEntry(of: name)
                 entry.keptUntil = Deadline.after(retention)
                 if entry.nextLookUp?.isPast == true {
                     entry.nextLookUp = nil
@@ -78,6 +106,15 @@ enum HostAddresses {
         return table
     }
 
+    private static func firstEntry(of name: String) -> Entry {
+        remembered.withLock { $0[name] }.map { Entry(addresses: $0, awaitedUntil: .zero) } ?? Entry()
+    }
+
+    private static func networks(_ found: [SocketAddress]) -> [IPNetwork] {
+        let all = found.compactMap { IPNetwork(address: $0.host)?.unmapped }
+        return Array(all.filter { !ClientClasses.range.contains($0) }.sorted().prefix(mostAddresses))
+    }
+
     private static func lookUp(_ name: String) -> [SocketAddress]? {
         guard name.hasPrefix(memberMark) else { return Resolver.confirmedAddresses(of: name) }
         let answer = Resolver.addresses(of: String(name.dropFirst(memberMark.count)), port: 0)
@@ -86,12 +123,10 @@ enum HostAddresses {
 
     /// - Parameter found: nil keeps the last answer.
     private static func take(_ found: [SocketAddress]?, of name: String) {
-        let addresses = found.map { found in
-            found.compactMap { IPNetwork(address: $0.host)?.unmapped }
-                .filter { !ClientClasses.range.contains($0) }.sorted().prefix(mostAddresses)
-        }
+        let addresses = found.map(networks)
+        if let addresses, name.hasPrefix(memberMark) { remembered.withLock { $0[name] = addresses } }
         entries.withLock { all in
-            if let addresses { all[name]?.addresses = Array(addresses) }
+            if let addresses { all[name]?.addresses = addresses }
             all[name]?.awaitedUntil = .zero
             all[name]?.nextLookUp = Deadline.after(interval)
         }

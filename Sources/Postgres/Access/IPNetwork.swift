@@ -93,6 +93,19 @@ package struct OwnNetworks {
         return named[HostAddresses.memberMark + host, default: []].filter { !$0.isLoopback }
     }
 
+    /// The same as text, with loopback addresses: members that share a machine come from those.
+    func numeric(_ host: String) -> [String] {
+        if SocketAddress(host: host, port: 0) != nil { return [host] }
+        return named[HostAddresses.memberMark + host, default: []].map(\.host)
+    }
+
+    /// Whether an interface of this machine has that numeric address.
+    package static func has(_ address: String) throws(SystemError) -> Bool {
+        guard let wanted = IPNetwork(address: address)?.unmapped else { return false }
+        if wanted.isLoopback { return true }
+        return try read().hosts.contains(wanted)
+    }
+
     package static func read(for rules: [HBARule]) throws(SystemError) -> OwnNetworks {
         var own = try read()
         own.resolve(rules)

@@ -15,11 +15,16 @@ extension Upstream {
     /// The same parameters, with the files as they are.
     func installedParameters(from instance: PostgresInstance) -> [String: String] {
         [
-            "host": address, "port": String(port), "user": role, "password": password,
+            "port": String(port), "user": role, "password": password,
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",
             "options": foreignParameters == nil ? SessionOptions.unprivileged(on: instance.version) : "",
-        ].merging(ClientTLS(instance).parameters(for: self)) { $1 }
+        ].merging(ClientTLS(instance).parameters(for: self)) { $1 }.merging(hostParameters) { $1 }
+    }
+
+    /// The name of a standby cluster's source may lead to another server at any time, so libpq looks it up.
+    var hostParameters: [String: String] {
+        foreignParameters == nil ? HostAddresses.parameters(ofMemberAt: address) : ["host": address]
     }
 
     /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password

@@ -22,6 +22,9 @@ public struct CopyOrigin: Sendable {
         let own = hba.split(separator: "\n").prefix { $0 != AccessRules.rulesHeading }
         addresses = Set(
             own.compactMap { line in
+                if line.hasPrefix(AccessRules.nameHeading) {
+                    return String(line.dropFirst(AccessRules.nameHeading.count))
+                }
                 let words = line.split(separator: " ")
                 guard words.count > 4, words[1] == "all,replication", words[0].hasPrefix("host"),
                     words[4] != "reject"

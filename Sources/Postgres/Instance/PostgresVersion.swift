@@ -3,7 +3,7 @@ package struct PostgresVersion {
     /// 0 when the version is not known. Such a version has no feature.
     package let major: Int
 
-    static let supported = 14...18
+    static let supported = 14...19
 
     struct Feature {
         /// What every supported version has.
@@ -25,6 +25,12 @@ package struct PostgresVersion {
         static let checksumsByDefault = Feature(since: 18)
         /// `pg_upgrade` to this version keeps most of the planner's statistics.
         static let upgradeKeepsStatistics = Feature(since: 18)
+        /// Logical slots need only `wal_level = replica`.
+        static let logicalDecodingOnDemand = Feature(since: 19)
+        /// The lock table holds half as many locks for a `max_locks_per_transaction`, whose default is 128.
+        static let fixedLockTable = Feature(since: 19)
+        /// RADIUS is gone, and `standard_conforming_strings` is always on.
+        static let noLegacies = Feature(since: 19)
 
         /// The first major version that has the feature.
         let since: Int

@@ -42,14 +42,15 @@ extension PgBackRest {
     }
 
     /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
+    /// For 19 it is the first that was tested; 2.59 knows its betas.
     private static let leastRelease = [
-        14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55],
+        14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55], 19: [2, 60],
     ]
 
     /// - Throws: when pgBackRest is missing or too old for the local Postgres, with the way to get it.
     public func checkVersion() throws(BackupError) {
         let major = instance.version.major
-        let least = Self.leastRelease[major] ?? [2, 39]
+        let least = Self.leastRelease[min(major, PostgresVersion.supported.upperBound)] ?? [2, 39]
         let wanted = least.map(String.init).joined(separator: ".")
         let source = major > 15 ? "apt.postgresql.org" : "Debian or apt.postgresql.org"
         let advice = "install pgbackrest \(wanted) or later from \(source), or set pgbackrest_program"

@@ -86,6 +86,13 @@ public final class PostgresPoller: Sendable {
     /// The report that was published last, if any was. From any thread.
     public var latest: PostgresReport? { last.withLock { $0 } }
 
+    private func followAddresses() {
+        guard !HostAddresses.lastWritten(for: instance).isEmpty else { return }
+        do { try Gate(instance: instance).followAddresses() } catch {
+            Log.warning("the standby does not learn of its upstream's addresses", [("error", "\(error)")])
+        }
+    }
+
     private func run() {
         let statusQuery = StatusQuery(instance, options: SessionOptions.unlogged)
         var startingSince: Instant?
@@ -97,6 +104,7 @@ public final class PostgresPoller: Sendable {
                 last.withLock { $0 = report }
                 publish(report)
                 pace.follow(report)
+                followAddresses()
                 segments.follow(report, expectsSwitchover: expectsSwitchover.load(ordering: .acquiring))
             }
             let isQuorum = isQuorum.load(ordering: .acquiring)

@@ -37,10 +37,7 @@ extension MachineSize {
 
     /// Nil while no guard runs.
     private static func guardProcess(_ instance: PostgresInstance) -> Int32? {
-        let path = GuardProgram.socketPath(runtimeDirectory: instance.runtimeDirectory)
-        guard let socket = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
-        defer { close(socket) }
-        return (try? Sockets.peerCredentials(socket).pid).flatMap { $0 > 0 ? $0 : nil }
+        Sockets.listener(at: GuardProgram.socketPath(runtimeDirectory: instance.runtimeDirectory))
     }
 }
 

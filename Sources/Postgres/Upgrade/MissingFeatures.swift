@@ -12,7 +12,15 @@ struct MissingFeatures {
     private var name: String { "PostgreSQL \(session.version.major)" }
     private var deadline: Deadline { Deadline.after(UpgradeSource.queryTimeout) }
 
-    func onThisMember() throws -> [Finding] { try extensions() + settings() + libraries() }
+    func onThisMember() throws -> [Finding] { try extensions() + settings() + libraries() + legacies }
+
+    /// With these the new version would not start, or would let no client in.
+    private var legacies: [Finding] {
+        guard session.version.has(.noLegacies) else { return [] }
+        return source.legacies.map {
+            Finding(.alarm, "settings", "\(name) lacks \($0.use)", remedy: $0.remedy)
+        }
+    }
 
     private func extensions() throws -> [Finding] {
         let available = try session.query("select name from pg_available_extensions", until: deadline)
@@ -64,6 +72,19 @@ struct MissingFeatures {
         }
         let remedy = "pg_upgrade refuses that, so drop all but \(limit); \(raise); then create them again"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
+    }
+
+    func locks(after old: PostgresVersion) -> [Finding] {
+        let setting = "max_locks_per_transaction"
+        guard session.version.has(.fixedLockTable), !old.has(.fixedLockTable),
+            let place = source.settings.last(where: { $0.name == setting })?.place
+        else { return [] }
+        return [
+            Finding(
+                .warning, "settings",
+                "\(place) sets \(setting), and \(name) holds half as many locks with it",
+                remedy: "double the value, and restart before the upgrade")
+        ]
     }
 
     /// Nil when the new version has no such setting.

@@ -82,7 +82,8 @@ public struct UpgradeCheck: Sendable {
         if hasBackups { try checkBackupProgram(for: new.instance) }
         report.findings += try new.running { session in
             let lacks = MissingFeatures(source: source, new: new, session: session)
-            return try lacks.onThisMember() + (rehearses ? lacks.origins(after: instance.version) : [])
+            return try lacks.onThisMember() + lacks.locks(after: instance.version)
+                + (rehearses ? lacks.origins(after: instance.version) : [])
         }
         guard rehearses, report.obstacles.isEmpty else { return }
         try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)

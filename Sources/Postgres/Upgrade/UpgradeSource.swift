@@ -23,11 +23,21 @@ struct UpgradeSource {
     /// The libraries that sessions or the archiver load, each list with the file or the owner that sets it.
     let libraries: [(setting: String, list: String, place: String)]
     let subscriptions: Int
+    /// What is in use here and gone from 19 on, each with its remedy.
+    let legacies: [(use: String, remedy: String)]
     /// What a copy of the schema does not show.
     let refusals: [Finding]
     /// The databases that use each extension.
     private(set) var extensions: [String: [String]] = [:]
     private(set) var catalogBytes: UInt64 = 0
+
+    private static let legaciesQuestion = """
+        select 'the method radius, which the access rules use', 'choose another with `matriarch access set`'
+        from pg_hba_file_rules where auth_method = 'radius'
+        union select 'standard_conforming_strings = off, which ' || sourcefile || ' sets',
+            'adapt the applications, and remove it there or by `matriarch config reset`'
+        from pg_file_settings where lower(name) = 'standard_conforming_strings' and setting ~* '^(of|f|n|0)'
+        """
 
     private static let librariesQuestion = """
         select * from (
@@ -84,6 +94,7 @@ struct UpgradeSource {
             """
         ).map { ($0[0], $0[1]) }
         libraries = try rows(Self.librariesQuestion).map { ($0[0], $0[1], $0[2]) }
+        legacies = try rows(Self.legaciesQuestion).map { ($0[0], $0[1]) }
         subscriptions = try rows("select subname from pg_subscription").count
         refusals = try UpgradeRefusals(session: session).all()
         for name in try rows("select datname from pg_database where datallowconn and datconnlimit <> -2")

@@ -1,3 +1,4 @@
+internal import Glibc
 internal import Platform
 package import Supervision
 internal import Synchronization
@@ -42,8 +43,9 @@ package struct Gate {
     package func open(to upstream: Upstream, isSparse: Bool) throws {
         let timeout =
             try DefaultSettings(instance: instance).streamTimeout
-        var lines = [
-            "[\(Self.service)]", "host=\(upstream.address)", "port=\(upstream.port)", "user=\(upstream.role)",
+        var lines = ["[\(Self.service)]"] + Self.lines(upstream.hostParameters)
+        lines += [
+            "port=\(upstream.port)", "user=\(upstream.role)",
             "password=\(upstream.password)", "application_name=\(upstream.applicationName)",
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
             "options=-cidle_session_timeout=0" + (timeout.map { " -cwal_sender_timeout=\($0)" } ?? ""),
@@ -52,7 +54,7 @@ package struct Gate {
         if let timeout, timeout.hasSuffix("ms"), let milliseconds = Int32(timeout.dropLast(2)) {
             lines.append("tcp_user_timeout=\(milliseconds)")
         }
-        lines += ClientTLS(instance).parameters(for: upstream).map { "\($0)=\($1)" }.sorted()
+        lines += Self.lines(ClientTLS(instance).parameters(for: upstream))
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
             throw PostgresError.refused("opening the gate", "the upstream's \(key) holds a line break")
@@ -64,10 +66,41 @@ package struct Gate {
         try write(conninfo: Self.conninfo, slot: upstream.slot, isSparse: isSparse)
     }
 
+    private static func lines(_ parameters: [String: String]) -> [String] {
+        parameters.map { "\($0)=\($1)" }.sorted()
+    }
+
+    /// Gives the service the addresses that the upstream's name has now. The file is read and written through
+    /// one descriptor, so a gate that is shut or moved meanwhile stays so.
+    func followAddresses() throws(SystemError) {
+        let file = Glibc.open(serviceFile, O_RDWR | O_CLOEXEC)
+        if file < 0, errno == ENOENT { return }
+        guard file >= 0 else { throw SystemError(call: "open", code: errno, detail: serviceFile) }
+        defer { Glibc.close(file) }
+        let path = "/proc/self/fd/\(file)"
+        let text = try Files.readText(path)
+        var lines = text.split(separator: "\n").map(String.init)
+        guard lines.count > 2, lines[2].hasPrefix("hostaddr=") else { return }
+        let name = String(lines[1].dropFirst("host=".count).prefix { $0 != "," })
+        let wanted = Self.lines(HostAddresses.parameters(ofMemberAt: name))
+        guard wanted.count == 2, wanted[1] != lines[2] else { return }
+        let (old, new) = (lines[2], wanted[1])
+        lines.replaceSubrange(1...2, with: wanted)
+        let bytes = Array(lines.joined(separator: "\n").utf8)
+        let padding = repeatElement(UInt8(ascii: "\n"), count: max(1, text.utf8.count - bytes.count))
+        try Files.overwrite(path, at: 0, with: bytes + padding)
+        // A former address may be another member's by now.
+        let sets = [old, new].map { Set($0.split { $0 == "=" || $0 == "," }) }
+        guard !sets[0].isSubset(of: sets[1]) else { return }
+        for receiver in try Postmaster.find(instance)?.walReceivers() ?? [] {
+            try ProcessHandle(receiver)?.signal(SIGTERM)
+        }
+    }
+
     /// The text of a service file without what needs no new connection: the password, the timeout, and how
     /// the source is verified.
     static func identity(of serviceText: String) -> String {
-        let passing = ["password=", "options=", "ssl", "channel_binding="]
+        let passing = ["hostaddr=", "password=", "options=", "ssl", "channel_binding="]
         let lines = serviceText.split(separator: "\n").filter { line in
             !passing.contains { line.utf8.starts(with: $0.utf8) }
         }

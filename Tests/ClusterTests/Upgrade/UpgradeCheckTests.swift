@@ -86,6 +86,21 @@ extension RealPostgres {
             }
         }
 
+        @Test("What 19 has dropped is an obstacle", .enabled(if: NewPostgres.major == 19, "needs PART=19"))
+        func to19() throws {
+            let cluster = try Arena.makeCluster(nodes: 1)
+            try cluster.start()
+            let (node, rules) = (try cluster.primary(), cluster.directory + "/shared/rules")
+            try cluster.machine.write(
+                "host all ann all radius radiusservers=127.0.0.1 radiussecrets=s\n", to: rules)
+            try node.order("config", "set", "standard_conforming_strings=off", "max_locks_per_transaction=99")
+            try node.order("access", "set", rules)
+            expect(
+                try node.command(NewPostgres.upgrade + ["--dry-run"]), 1, "lacks the method radius",
+                "lacks standard_conforming_strings = off", "holds half as many locks")
+            try cluster.destroy()
+        }
+
         @Test("A library that only sessions load is an obstacle, and what pg_upgrade loses is named")
         func librariesAndLosses() throws {
             let cluster = try Arena.makeCluster(nodes: 1)

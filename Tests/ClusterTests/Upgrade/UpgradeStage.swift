@@ -3,10 +3,12 @@ import Platform
 import TestSupport
 import Testing
 
-/// A major upgrade from 15 to 18, from 14 to 17, or from 17 to 18.
+/// A major upgrade from 15 to 18, from 14 to 17, or from 17 to 18, unless `UPGRADE_TO` names the target.
 enum NewPostgres {
-    static let major = min(ChosenPostgres.major + 3, 18)
+    static let major =
+        ChildProcess.ownEnvironment["UPGRADE_TO"].flatMap { Int($0) } ?? min(ChosenPostgres.major + 3, 18)
 
+    static var pgBackRest: String? { Machine.unpackedPgBackRest(for: major) }
     static var bin: String { get throws { try PostgresInstallation.installed(major).bin } }
     static var upgrade: [String] {
         get throws { ["upgrade", "--to", String(major), "--bin-directory", try bin, "--yes"] }

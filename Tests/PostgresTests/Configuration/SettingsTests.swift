@@ -53,7 +53,7 @@ import Testing
             onRealPostgres {
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
-                for (name, size) in StartSettings.defaultSizes {
+                for (name, size) in StartSettings.defaultSizes(of: a.postgres.version) {
                     #expect(try a.sql("select boot_val from pg_settings where name = '\(name)'") == "\(size)")
                 }
                 try b.join(a)

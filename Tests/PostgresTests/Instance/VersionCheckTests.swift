@@ -14,12 +14,12 @@ import Testing
             adminRole: "admin")
     }
 
-    @Test(arguments: ["19.1", "19beta2"]) func aNewerVersionNeedsTheSetting(_ version: String) throws {
+    @Test(arguments: ["20.1", "20beta2"]) func aNewerVersionNeedsTheSetting(_ version: String) throws {
         let room = try TemporaryDirectory("newer")
         var instance = try instance(saying: version, in: room)
         #expect { try instance.checkVersion() } throws: { "\($0)".contains("allow_newer_postgres = on") }
         instance.allowsNewerVersion = true
-        #expect(try instance.checkVersion() == 19)
+        #expect(try instance.checkVersion() == 20)
         withExtendedLifetime(room) {}
     }
 
@@ -27,7 +27,7 @@ import Testing
         let room = try TemporaryDirectory("older")
         var instance = try instance(saying: "13.20", in: room)
         instance.allowsNewerVersion = true
-        #expect { try instance.checkVersion() } throws: { "\($0)".hasSuffix("13: 14 to 18 can be used") }
+        #expect { try instance.checkVersion() } throws: { "\($0)".hasSuffix("13: 14 to 19 can be used") }
         withExtendedLifetime(room) {}
     }
 }

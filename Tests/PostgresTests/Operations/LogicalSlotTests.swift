@@ -66,7 +66,8 @@ import Testing
                 }
                 try a.perform(.stop(bound: .seconds(20)))
                 try a.perform(.startStandby(a.configuration(asPrimary: false)))
-                #expect(try a.sql("show wal_level") == "logical")
+                #expect(
+                    try a.sql("show wal_level") == (a.postgres.version.major < 19 ? "logical" : "replica"))
                 #expect(
                     try tended(a).logical.map(\.copy) == [
                         SlotCopy(provenIn: SlotRecord.formerPrimary),

@@ -8,10 +8,13 @@ struct StartSettings {
     private var instance: PostgresInstance { context.instance }
 
     /// Postgres' own values of the sizes that a standby must match, which a test compares.
-    static let defaultSizes = [
-        "max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10, "max_replication_slots": 10,
-        "max_prepared_transactions": 0, "max_locks_per_transaction": 64,
-    ]
+    static func defaultSizes(of version: PostgresVersion) -> [String: Int] {
+        [
+            "max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,
+            "max_replication_slots": 10, "max_prepared_transactions": 0,
+            "max_locks_per_transaction": version.has(.fixedLockTable) ? 128 : 64,
+        ]
+    }
 
     /// Returns the settings that must differ from the user's own values.
     ///
@@ -66,7 +69,7 @@ struct StartSettings {
 
     /// Postgres is asked for any value but a plain number: it also takes `010`, `0x10` and `1e2`.
     private func size(_ name: String, filedAs filed: String?) throws -> Int {
-        if filed == nil, let size = Self.defaultSizes[name] { return size }
+        if filed == nil, let size = Self.defaultSizes(of: instance.version)[name] { return size }
         if let filed, let size = Int(filed), String(size) == filed { return size }
         let text = try settingAtStart(name)
         guard let size = Int(text) else {
@@ -85,10 +88,12 @@ struct StartSettings {
         }
     }
 
-    /// With a logical slot Postgres starts only with `logical`, and standbys need more than `minimal`.
+    /// With a logical slot Postgres before 19 starts only with `logical`. Standbys need more than `minimal`.
     private func walLevel() throws -> [(String, String)] {
         let slots = try SlotFiles(instance: instance).present().filter(\.isLogical).map(\.name)
-        if slots.isEmpty { return [("wal_level", "replica")] }
+        if slots.isEmpty || instance.version.has(.logicalDecodingOnDemand) {
+            return [("wal_level", "replica")]
+        }
         context.note("wal_level stays logical: there are logical slots (\(SlotCopies.list(slots)))")
         return [("wal_level", "logical")]
     }
