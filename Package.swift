@@ -192,11 +192,11 @@ let package = Package(
             ],
             exclude: ["Snapshots"]),
         tests("CommandTests", ["Lab", "Platform", "TestSupport"]),
-        tests("ClusterTests", ["Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
+        tests("ClusterTests", ["Config", "Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
         tests(
             "PackageTests", ["Lab", "Platform", "TestSupport"],
             exclude: [
-                "boot.sh", "container.sh", "image.sh", "root.sh", "ssh.sh", "upgrades.sh", "watchdog.sh",
+                "boot.sh", "container.sh", "image.sh", "root.sh", "upgrades.sh", "watchdog.sh",
             ]),
         tests(
             "ReleaseTests",

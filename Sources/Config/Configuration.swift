@@ -127,7 +127,7 @@ public struct Configuration: Hashable, Sendable {
     /// Whether someone set `key`, as opposed to taking its default.
     public func isSet(_ key: String) -> Bool { origins[key] != nil }
 
-    mutating func note(_ origin: Origin, of key: String) { origins[key] = origin }
+    mutating func note(_ origin: Origin?, of key: String) { origins[key] = origin }
 
     /// The times that follow from the lease and the heartbeat set here.
     public var timings: Timings { Timings(lease: leaseDuration, heartbeat: heartbeatInterval) }

@@ -1,21 +1,21 @@
-/// Reads the agent's own settings file strictly, and knows nothing of what its settings mean.
-enum ConfigurationFile {
-    struct Line: Hashable {
-        let number: Int
-        let key: String
-        let value: String
+/// Reads a settings file strictly, and knows nothing of what its settings mean.
+package enum ConfigurationFile {
+    package struct Line: Hashable {
+        package let number: Int
+        package let key: String
+        package let value: String
     }
 
-    struct Problem: Error {
-        let number: Int
-        let text: String
+    package struct Problem: Error {
+        package let number: Int
+        package let text: String
     }
 
     /// Every line that holds a setting, and every line that cannot be read: one mistake does not hide the
     /// next.
-    static func parse(_ bytes: [UInt8]) -> [Result<Line, Problem>] {
+    package static func parse(_ bytes: [UInt8]) -> [Result<Line, Problem>] {
         var found: [Result<Line, Problem>] = []
-        let all = bytes.withoutByteOrderMark.split(
+        let all = bytes.withoutByteOrderMark.withUnixLineEnds.split(
             separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         for (index, raw) in all.enumerated() {
             do {
@@ -62,9 +62,7 @@ enum ConfigurationFile {
         if let unseen = (line.flaw == nil ? key : text).unicodeScalars.first(where: looksLikeSpace) {
             let code = String(unseen.value, radix: 16, uppercase: true)
             throw problem(
-                unseen == "\r"
-                    ? "its lines end in CR alone; save the file with LF or CRLF"
-                    : "the line has the character U+\(code), which only looks like a space; type it again")
+                "the line has the character U+\(code), which only looks like a space; type it again")
         }
         switch line.flaw {
         case .noKey: throw problem("'\(text)' is not a setting; write key = 'value'")

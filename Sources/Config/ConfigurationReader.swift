@@ -169,7 +169,10 @@ struct ConfigurationReader {
         guard let setting = Setting.named(key) else {
             let keys = Setting.all.map(\.key) + ["include_dir"]
             let hint = Nearest.suggestion(for: key, among: keys)
-            let advice = hint.isEmpty ? "; 'matriarchd --describe-config' lists all settings" : hint
+            let lists =
+                "; 'matriarchd --describe-config' lists all settings. A parameter of PostgreSQL goes to "
+                + "'matriarch config set' or 'config apply', with Ansible into matriarch_parameters"
+            let advice = hint.isEmpty ? lists : hint
             return refuse(key, value, origin, "no such setting\(advice)")
         }
         do {
@@ -239,7 +242,7 @@ extension Unicode.Scalar {
 
 extension String {
     /// For messages: what a terminal would act on is replaced.
-    fileprivate var withoutControls: String {
+    package var withoutControls: String {
         String(String.UnicodeScalarView(unicodeScalars.map { $0.isControl ? "\u{FFFD}" : $0 }))
     }
 }

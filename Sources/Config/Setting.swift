@@ -16,6 +16,10 @@ public struct Setting: Sendable {
         case reload
         /// A restart of the agent.
         case restart
+        /// A restart of the node, since Postgres or the guard has the value too.
+        case nodeRestart
+        /// A member keeps the value that it joined with.
+        case joining
         /// Counts when the cluster is created; afterwards the cluster's own, replicated value rules.
         case creation
         /// The same, and `matriarch config set` changes the cluster's.
@@ -83,7 +87,9 @@ public struct Setting: Sendable {
     public var changeText: String {
         switch change {
         case .reload: "A new value takes effect on reload (SIGHUP)."
-        case .restart: "A new value needs a restart of matriarchd."
+        case .restart: "A new value needs a restart of the agent alone (SIGUSR2)."
+        case .nodeRestart: "A new value needs a restart of the node (systemctl restart matriarchd)."
+        case .joining: "A member keeps the value that it joined with."
         case .creation:
             "Cluster-wide: read only at bootstrap; afterwards the cluster's own value applies."
         case .shared:

@@ -24,14 +24,14 @@ extension Setting {
             help: "How often the leader renews its lease. Three may be lost before a lease is in danger."),
         Setting(
             "watchdog_device", \.watchdogDevice, SettingKind<String>.path.orUnset, in: .failover,
-            change: .restart, default: "no watchdog", example: "/dev/watchdog",
+            change: .nodeRestart, default: "no watchdog", example: "/dev/watchdog",
             help: """
                 A Linux watchdog device, which resets this machine if the guard stops while its Postgres is \
                 the primary. The agent's user must be able to write to it, or Postgres does not start.
                 """),
         Setting(
             "watchdog_timeout", \.watchdogTimeout, .wholeSeconds(.seconds(2)...(.seconds(52))), in: .failover,
-            change: .restart,
+            change: .nodeRestart,
             help: """
                 How long the guard may stand still before watchdog_device resets the machine. The cluster's \
                 lease_duration must be at least 2s longer, and another second for each 8s of this.

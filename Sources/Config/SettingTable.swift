@@ -4,7 +4,7 @@ extension Setting {
 
     private static let cluster = [
         Setting(
-            "cluster_name", \.clusterName, .name("cluster name"), in: .cluster, change: .restart,
+            "cluster_name", \.clusterName, .name("cluster name"), in: .cluster, change: .joining,
             help: """
                 The name of the cluster, the same on all of its nodes. A node refuses peers of another name, \
                 so that two clusters on one network cannot mix.
@@ -133,7 +133,7 @@ extension Setting {
 
     private static let node = [
         Setting(
-            "node_name", \.nodeName, .name("node name"), in: .node, change: .restart,
+            "node_name", \.nodeName, .name("node name"), in: .node, change: .joining,
             default: "the host name", example: "pg1", defaultVariables: ["FLY_MACHINE_ID"],
             help: """
                 The name of this node: unique in the cluster, and the same for as long as the node keeps its \
@@ -155,7 +155,7 @@ extension Setting {
                 Voters and synchronous standbys are spread over the zones.
                 """),
         Setting(
-            "node_kind", \.nodeKind, .choice, in: .node, change: .restart,
+            "node_kind", \.nodeKind, .choice, in: .node, change: .joining,
             help: """
                 A 'data' node runs Postgres, as primary or standby. A 'witness' only votes: with two data \
                 nodes it is the third voter that automatic failover needs. A 'proxy' has no vote, and only \
@@ -184,13 +184,14 @@ extension Setting {
                 standby fetches WAL there that the primary has removed. 'member': the repository is not used.
                 """),
         Setting(
-            "data_directory", \.dataDirectory, .path, in: .node, change: .restart,
+            "data_directory", \.dataDirectory, .path, in: .node, change: .nodeRestart,
             help: """
                 The data directory of Postgres (PGDATA). When it is empty, the agent fills it: by initdb on \
                 the node that bootstraps the cluster, by a base backup elsewhere.
                 """),
         Setting(
-            "wal_directory", \.walDirectory, SettingKind<String>.path.orUnset, in: .node, change: .restart,
+            "wal_directory", \.walDirectory, SettingKind<String>.path.orUnset, in: .node,
+            change: .nodeRestart,
             example: "/mnt/wal/postgres",
             help: """
                 A directory for the WAL, usually on a disk of its own: pg_wal becomes a link to it, and \
@@ -212,16 +213,16 @@ extension Setting {
                 Postgres' programs, in the agent's PATH, in /usr/local/bin or in /usr/bin is used.
                 """),
         Setting(
-            "state_directory", \.stateDirectory, .path, in: .node, change: .restart,
+            "state_directory", \.stateDirectory, .path, in: .node, change: .nodeRestart,
             help: """
                 Where the agent keeps its Raft state: term, vote and cluster document. It must survive \
                 reboots. Never restore it from a backup.
                 """),
         Setting(
-            "runtime_directory", \.runtimeDirectory, .socketDirectory, in: .node, change: .restart,
+            "runtime_directory", \.runtimeDirectory, .socketDirectory, in: .node, change: .nodeRestart,
             help: "Sockets, and lease state that is valid until the next boot. On a tmpfs, as /run is."),
         Setting(
-            "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .restart,
+            "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .nodeRestart,
             default: "in /usr/lib/postgresql or /usr/pgsql-*, by the data's version, else the newest",
             example: "/usr/lib/postgresql/15/bin",
             help: "Where postgres, initdb, pg_basebackup, pg_rewind and pg_controldata are."),
@@ -235,10 +236,10 @@ extension Setting {
 
     private static let ports = [
         Setting(
-            "listen_address", \.listenAddress, .listenAddress, in: .ports, change: .restart,
+            "listen_address", \.listenAddress, .listenAddress, in: .ports, change: .nodeRestart,
             help: "The address that all ports below listen on."),
         Setting(
-            "postgres_port", \.postgresPort, .port, in: .ports, change: .restart,
+            "postgres_port", \.postgresPort, .port, in: .ports, change: .nodeRestart,
             help: """
                 Postgres itself. Members replicate through it. Applications should use proxy_port, which \
                 always routes to the primary.

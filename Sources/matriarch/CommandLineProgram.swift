@@ -82,6 +82,8 @@ enum CommandLineProgram {
         case .pause: PauseCommand(conversation: conversation).pause()
         case .resume: PauseCommand(conversation: conversation).resume()
         case .configShow: ConfigCommand(conversation: conversation).show()
+        case .configApply: SettingsFileCommand(conversation: conversation).apply()
+        case .configExport: SettingsFileCommand(conversation: conversation).export()
         case .configSet, .configReset: ConfigCommand(conversation: conversation).change()
         case .userList: accounts.listUsers()
         case .userCreate: accounts.createUser()

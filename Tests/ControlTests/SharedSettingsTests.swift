@@ -29,7 +29,7 @@ struct SharedSettingsTests {
     }
 
     @Test func whatIsResetGoesToTheDefaultOrToEachMembersOwn() throws {
-        let change = try SettingsChange(resetting: ["lease_duration", "work_mem"])
+        let change = try SettingsChange(setting: [], resetting: ["lease_duration", "work_mem"])
         #expect(change.leaseMilliseconds == 5000)
         #expect(change.mode == nil)
         #expect(change.reset == ["work_mem"])

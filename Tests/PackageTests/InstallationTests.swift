@@ -152,7 +152,10 @@ struct InstallationTests {
     func everyday() throws {
         let cluster = try cluster()
         let machine = cluster.machines[0]
-        let sections = [("parameters", "Set a parameter on all members"), ("services", "Changing settings")]
+        let sections = [
+            ("parameters", "Set a parameter on all members"), ("parameters", "Keep the settings in a file"),
+            ("services", "Changing settings"),
+        ]
         for (page, heading) in sections {
             for block in try Manual.blocks(page, heading) { try machine.type(block) }
         }

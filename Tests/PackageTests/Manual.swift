@@ -18,7 +18,7 @@ enum Manual {
             "Test a restore",
         ],
         "ansible": ["Set a cluster up", "Patch the cluster"],
-        "parameters": ["Set a parameter on all members"],
+        "parameters": ["Set a parameter on all members", "Keep the settings in a file"],
         "readiness": ["Readiness"],
         "services": ["Changing settings"],
         "databases": ["An application", "Other users and databases"],

@@ -95,10 +95,13 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
     /// Nil when there are no backups.
     public var settings: Settings?
     public var second: Settings?
+    /// Whether the settings differ from those before; nil when they were only shown.
+    public var changed: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case verdict
         case lines
+        case changed
         case settings = "backup"
         case second = "second_backup"
     }

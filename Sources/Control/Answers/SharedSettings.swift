@@ -27,18 +27,21 @@ public struct SettingsRefusal: Error, Equatable, CustomStringConvertible {
 }
 
 extension SettingsChange {
-    /// - Parameter arguments: of `matriarch config set` or `reset`, by the names in the table of commands.
+    /// - Parameter arguments: of `matriarch config set`, `reset` or `apply`.
     public init(_ arguments: Arguments) throws(SettingsRefusal) {
         func lines(_ key: Flag) -> [String] {
             arguments[key]?.split(separator: "\n").map(String.init) ?? []
         }
-        self =
-            try arguments[.keys] == nil
-            ? SettingsChange(setting: lines(.settings)) : SettingsChange(resetting: lines(.keys))
+        // `apply` sends both kinds of lines in place of its file.
+        try self.init(
+            setting: lines(.settings) + lines(.file).filter { $0.contains("=") },
+            resetting: lines(.keys) + lines(.file).filter { !$0.contains("=") })
     }
 
-    /// - Parameter words: each `KEY=VALUE`.
-    init(setting words: [String]) throws(SettingsRefusal) {
+    /// - Parameters:
+    ///   - words: each `KEY=VALUE`.
+    ///   - keys: what is to be as if nobody had set it.
+    package init(setting words: [String], resetting keys: [String] = []) throws(SettingsRefusal) {
         self.init()
         var seen: Set<String> = []
         for word in words {
@@ -48,12 +51,6 @@ extension SettingsChange {
             }
             try change(String(word[..<equals]), to: String(word[word.index(after: equals)...]), &seen)
         }
-    }
-
-    /// - Parameter keys: what is to be as if nobody had set it.
-    init(resetting keys: [String]) throws(SettingsRefusal) {
-        self.init()
-        var seen: Set<String> = []
         for key in keys { try change(key, to: nil, &seen) }
     }
 

@@ -52,6 +52,8 @@ public enum CommandID: String, CaseIterable, Sendable {
     case configShow = "config show"
     case configSet = "config set"
     case configReset = "config reset"
+    case configApply = "config apply"
+    case configExport = "config export"
     case userList = "user list"
     case userCreate = "user create"
     case userDrop = "user drop"

@@ -26,6 +26,17 @@ extension CommandTable {
                 """,
             operand: CommandOperand(.keys, "KEY", isRepeated: true),
             flags: [noWait], place: .agent),
+        CommandEntry(
+            id: .configApply, summary: "Make the cluster-wide settings those of a file.",
+            details: """
+                FILE has the syntax of postgresql.conf, without includes, and at most 1 MB; - is standard
+                input. What it leaves out is reset. The members test the difference as for `config set`, and
+                all of it is changed or nothing. With --json, "changed" says whether there was a difference.
+                """,
+            operand: CommandOperand(.file), flags: [dryRun], place: .agent),
+        CommandEntry(
+            id: .configExport, summary: "Print the cluster-wide settings as a file for `config apply`.",
+            details: "Values may be secrets, so only root and the agent's user may run it.", place: .agent),
     ]
 
     private static let name = CommandOperand(.name)

@@ -42,7 +42,8 @@ public struct AgentUser {
         }
     }
 
-    private var files: [(what: String, path: String)] {
+    /// The files that a start reads and that are there.
+    public var files: [(what: String, path: String)] {
         let standard = ConfigurationSources.standardPath
         let isStandard = Setting.all.contains {
             if case .file(standard, _) = configuration.origin(of: $0.key) { true } else { false }

@@ -8,11 +8,14 @@ public struct PortObstacle: Sendable {
     public let isInUse: Bool
     /// Which setting, which address, and the reason.
     public let text: String
+    /// The address and the reason.
+    public let cause: String
     public let remedy: String
 
     fileprivate init(_ setting: String, _ port: Int, at address: SocketAddress, _ error: SystemError) {
         isInUse = error.code == EADDRINUSE
-        text = "\(setting) = \(port): \(address): \(error.reason)"
+        cause = "\(address): \(error.reason)"
+        text = "\(setting) = \(port): \(cause)"
         remedy =
             isInUse
             ? "stop what listens there (ss -ltnp shows it), or set another \(setting)"

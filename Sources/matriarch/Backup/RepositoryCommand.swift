@@ -29,17 +29,19 @@ struct RepositoryCommand: Subcommand {
                 "Nothing that is written from now on can be restored, and the agents forget the keys.\n"
             guard Conversation.confirm(question) else { return .refused }
         }
-        var lines: [String] = []
+        var (lines, isChanged): ([String], Bool) = ([], false)
         for (index, arguments) in calls.enumerated() {
             let reply = conversation.ask(
                 nil, arguments, as: RepositoryAnswer.self, silence: Self.silence, onLine: conversation.tell)
-            guard let answer = reply.value, let json = reply.json else {
+            guard var answer = reply.value else {
                 lines.forEach(conversation.tell)
                 return reply.failed()
             }
             lines += answer.lines.filter { !lines.contains($0) }
+            isChanged = isChanged || answer.changed == true
+            if isChanged { answer.changed = true }
             guard index == calls.count - 1 else { continue }
-            if invocation.wantsJSON { StandardOutput.write(json: json) }
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: answer) }
             (Self.lines(answer) + lines).forEach(conversation.tell)
         }
         return .done

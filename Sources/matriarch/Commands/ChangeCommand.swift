@@ -7,6 +7,8 @@ struct ChangeCommand: Subcommand {
     let conversation: Conversation
     /// How long to watch before the rest is left to the cluster.
     var timeout = Duration.seconds(60)
+    /// Prints the accepted change in place of the agent's answer.
+    var show: ((CommandAnswer) -> Void)?
 
     /// - Parameters:
     ///   - isDone: whether a status shows that the change is made.
@@ -16,7 +18,7 @@ struct ChangeCommand: Subcommand {
     func run(closing: String?, isRepeatable: Bool = false, _ isDone: (StatusReport) -> Bool) -> ExitCode {
         let (code, accepted) = conversation.askForChange(conversation.agentArguments)
         guard let accepted else { return code }
-        conversation.show(accepted)
+        if let show { show(accepted.answer) } else { conversation.show(accepted) }
         if invocation.has(.noWait) { return .done }
         var wanted = accepted.answer.document
         return follow(closing) { report in

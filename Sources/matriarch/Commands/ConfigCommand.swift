@@ -6,13 +6,14 @@ import Supervision
 struct ConfigCommand: Subcommand {
     let conversation: Conversation
 
-    func change() -> ExitCode {
+    /// - Parameter show: see `ChangeCommand`.
+    func change(show: ((CommandAnswer) -> Void)? = nil) -> ExitCode {
         let wanted: SettingsChange
         do throws(SettingsRefusal) { wanted = try SettingsChange(invocation.arguments) } catch {
             return fail(error.exitCode, "\(error)")
         }
         // A shorter lease takes effect only after the longer one has expired everywhere.
-        let change = ChangeCommand(conversation: conversation, timeout: .seconds(90))
+        let change = ChangeCommand(conversation: conversation, timeout: .seconds(90), show: show)
         var waiting: String?
         let code = change.run(closing: "The change is committed for all members", isRepeatable: true) {
             let now = Self.waiting(for: wanted, in: $0)

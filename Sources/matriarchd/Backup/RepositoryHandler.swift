@@ -28,7 +28,9 @@ final class RepositoryHandler {
         }
         func end(_ line: String) {
             let (first, second) = rank == .first ? (wanted, wanted == nil ? nil : other) : (other, wanted)
-            call.reply(RepositoryAnswer(first, second: second, lines: lines + [line]))
+            var answer = RepositoryAnswer(first, second: second, lines: lines + [line])
+            answer.changed = wanted != present
+            call.reply(answer)
         }
     }
 

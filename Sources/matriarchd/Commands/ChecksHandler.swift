@@ -18,6 +18,7 @@ final class ChecksHandler: PeerService {
     private let startupEnd = Deadline.after(.seconds(2))
     /// Nil on a witness.
     var watch: ReadinessWatch?
+    var settings: SettingsCheck?
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         super.init(node: node, loop: loop, peers: peers)
@@ -65,7 +66,12 @@ final class ChecksHandler: PeerService {
     }
 
     private func own(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {
-        guard depth != .known, let watch else { return done(node.checkList()) }
+        guard depth != .known, let settings else { return done(node.checkList()) }
+        settings.run { [self] in prove(depth, done) }
+    }
+
+    private func prove(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {
+        guard let watch else { return done(node.checkList()) }
         watch.prove(thoroughly: depth == .thorough) { [node] isTried in
             let (list, me) = (node.checkList(), node.configuration.nodeName)
             let isFailing = list.contains { $0.group == MemberCheck.readiness && !$0.isPassing }

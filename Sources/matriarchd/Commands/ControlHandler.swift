@@ -78,7 +78,8 @@ final class ControlHandler: ControlServerDelegate {
         case .pause: pause(call)
         case .resume: call.submit(.resume)
         case .configShow: helpers.settings.lines(for: by) { call.reply($0) }
-        case .configSet, .configReset: configure(call)
+        case .configExport: helpers.settings.export(call)
+        case .configSet, .configReset, .configApply: configure(call)
         case .accessSet, .accessShow, .accessCheck, .accessReset: helpers.access.take(call)
         case .sessions: helpers.sessions.take(call)
         case .certificateAuthority: helpers.certificates.take(call)
@@ -343,7 +344,7 @@ final class ControlHandler: ControlServerDelegate {
     private func configure(_ call: ControlCall) {
         do throws(SettingsRefusal) {
             let change = try SettingsChange(call.arguments)
-            helpers.settings.change(change, call.conclude)
+            helpers.settings.change(change, isDryRun: call.arguments[.dryRun] != nil, call.conclude)
         } catch { call.fail(.usage, error.description) }
     }
 

@@ -25,6 +25,7 @@ final class Doctor {
     private let peers: PeerQuestions
     private let network: PeerNetwork
     private let worker: WorkerThread
+    var settings: SettingsCheck?
 
     init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, network: PeerNetwork) throws(SystemError)
     {
@@ -48,8 +49,17 @@ final class Doctor {
         let known =
             checks + node.findings + LinkFindings(node: node, network: network).findings
             + ProxyFindings.of(configuration, node.document?.security)
+        var (slow, pending): ([Finding]?, [Finding]?) = (nil, settings == nil ? [] : nil)
+        let finish = {
+            if let slow, let pending { done((known + pending + slow).map { Doctor.signed($0, name) }) }
+        }
         let conclude = { (found: [Finding]?) in
-            done((known + (found ?? [Doctor.stuck])).map { Doctor.signed($0, name) })
+            slow = found ?? [Doctor.stuck]
+            finish()
+        }
+        settings?.run { [self] in
+            pending = settings?.findings
+            finish()
         }
         let secret: @Sendable () -> [Finding] = { [document = node.document] in
             SecretFiles(configuration).findings(document, node: name, members: lines)
@@ -67,7 +77,8 @@ final class Doctor {
 
     private static func slowFindings(_ configuration: Configuration, _ members: [Member]) -> [Finding] {
         let unreadable = AgentUser(of: configuration).findings
-        var findings = MachineFacts(of: configuration).findings
+        var findings =
+            MachineFacts(of: configuration).findings + OldLibraries(configuration: configuration).findings
         findings += unreadable.isEmpty ? readinessFindings(configuration) : unreadable
         // Without a cluster there is no Postgres to ask.
         guard configuration.nodeKind == .data, !members.isEmpty else { return findings }

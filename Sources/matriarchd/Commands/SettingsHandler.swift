@@ -28,7 +28,7 @@ struct SettingsProposal: Codable {
 /// own before the leader is asked for them.
 final class SettingsHandler: PeerService {
     /// How long each member has for the test, including its Postgres.
-    private static let timeout = Duration.seconds(8)
+    static let timeout = Duration.seconds(8)
 
     private let inquiries: Inquiries
 
@@ -77,6 +77,20 @@ final class SettingsHandler: PeerService {
         node.document.map(SharedSettingLine.agentSettings) ?? []
     }
 
+    /// Answers with the settings once this node has all that the leader has, so that a file is not compared
+    /// with outdated ones. A change of nothing gets the leader's version.
+    func export(_ call: ControlCall, until deadline: Deadline = .after(SettingsHandler.timeout)) {
+        node.request(.configure(SettingsChange())) { [self] answer in
+            if let newest = answer.document, let own = node.status().document, own >= newest {
+                let parameters = node.document?.postgresSettings.map { ($0.name, $0.value) } ?? []
+                return call.reply(
+                    Dictionary(ownLines.map { ($0.key, $0.becomes ?? $0.value) } + parameters) { $1 })
+            }
+            if deadline.isPast { return call.fail(.tryAgain, answer.reason ?? "this node lags the leader") }
+            loop.after(.milliseconds(100)) { self.export(call, until: deadline) }
+        }
+    }
+
     // MARK: trying
 
     /// Tests whether this node's Postgres accepts the settings, on a worker thread, since Postgres may hang.
@@ -106,7 +120,7 @@ final class SettingsHandler: PeerService {
     // MARK: changing
 
     /// Has all members try the change, then submits it.
-    func change(_ change: SettingsChange, _ done: @escaping (CommandAnswer) -> Void) {
+    func change(_ change: SettingsChange, isDryRun: Bool = false, _ done: @escaping (CommandAnswer) -> Void) {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
@@ -124,13 +138,14 @@ final class SettingsHandler: PeerService {
             let own = $0.all.filter { $0.member == node.me && node.configuration.nodeKind == .data }
             let others = $0.all.filter { $0.member != node.me && node.dataMembers.contains($0.member) }
             conclude(
-                change, (own + others).map { ($0.member.name, $0.value) }, $0.silent + $0.unreadable, done)
+                change, (own + others).map { ($0.member.name, $0.value) }, $0.silent + $0.unreadable,
+                isDryRun: isDryRun, done)
         }
     }
 
     private func conclude(
         _ change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], _ silent: [String],
-        _ done: @escaping (CommandAnswer) -> Void
+        isDryRun: Bool, _ done: @escaping (CommandAnswer) -> Void
     ) {
         let given = Set(node.document?.postgresSettings.map(\.name) ?? [])
         if let answer = SettingsHandler.refusal(to: change, trials, given: given) { return done(answer) }
@@ -138,7 +153,7 @@ final class SettingsHandler: PeerService {
         let warning = node.document.flatMap {
             SettingsHandler.commitWarning(of: change, in: $0.durability.mode, shared: $0.postgresSettings)
         }
-        node.request(.configure(change)) { answer in
+        let complete = { (answer: CommandAnswer) in
             var answer = answer
             if answer.verdict == .accepted, isOfPostgres {
                 answer.content = SettingsHandler.qualified(answer.content, of: change, trials, silent)
@@ -147,6 +162,7 @@ final class SettingsHandler: PeerService {
             }
             done(answer)
         }
+        isDryRun ? complete(CommandAnswer(verdict: .accepted)) : node.request(.configure(change), complete)
     }
 
     /// The refusal of a setting that the agents overrule while backups are configured.

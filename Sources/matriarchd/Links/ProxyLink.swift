@@ -82,9 +82,9 @@ final class ProxyLink {
         if let timer = recheck.take() { loop.cancel(timer) }
         guard !isRenewed, let process = client?.proxyProcess else { return }
         guard sidecar.hasOtherSettings(process) else {
-            guard ProcessTable.program(process)?.isReplaced == true else { return }
+            guard ProcessTable.isOutdated(process) else { return }
             isRenewed = true
-            // The proxy re-executes as the binary that came with this agent, and keeps its sessions.
+            // The proxy re-executes with the binary and the libraries on disk, and keeps its sessions.
             kill(process, SIGUSR2)
             return
         }
@@ -117,6 +117,10 @@ final class ProxyLink {
     ///   - peerProxies: see `ProxyRoute.peerProxies`.
     func route(_ route: Route, _ document: ClusterDocument?, peerProxies: [(host: String, port: Int)]?) {
         self.peerProxies = peerProxies
+        // Any member may become the primary while the name server is silent.
+        for member in document?.members ?? [] where member.kind == .data && lookedUp[member.address] == nil {
+            _ = address(member.address, member.postgresPort)
+        }
         if let document { (self.document, lease) = (document, document.lease) }
         switch route {
         case .stay(_, _, _, _, isSwitchover: true): pooler?.pause(true)
@@ -216,7 +220,7 @@ final class ProxyLink {
             lookedUp[host] = now
             resolver.resolve(host, port: port) { [weak self] in self?.learn($0.addresses, of: host) }
         }
-        return addresses[host]?.withPort(port)
+        return addresses[host]?.withPort(port) ?? resolver.known(host, port: port).first
     }
 
     /// A name may stand for several addresses in any order, and an answer may lack some: the one in use stays

@@ -110,9 +110,7 @@ struct NodeRelease {
     }
 
     private static func listener(_ path: String) -> ProcessTable.Entry? {
-        guard let socket = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
-        defer { close(socket) }
-        return (try? Sockets.peerCredentials(socket)).flatMap { ProcessTable.entry($0.pid) }
+        Sockets.listener(at: path).flatMap(ProcessTable.entry)
     }
 
     // MARK: afterwards

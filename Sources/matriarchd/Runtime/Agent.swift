@@ -165,6 +165,18 @@ final class Agent {
         health.readiness.lastChecksumFailure = sampling.lastChecksumFailure.value
         publisher.publish(local.node, at: BootClock.now())
         sampleProxy()
+        helpers.checks.settings?.run()
+    }
+
+    /// From now on the settings on disk are checked with each sample, and for the commands that ask.
+    func checkSettings(of asked: AgentArguments) {
+        let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] faults in
+            var settings = local.node.settings
+            settings.faults = faults
+            local.node.reload(settings)
+            feed(.tick)
+        }
+        (helpers.checks.settings, helpers.doctor.settings) = (check, check)
     }
 
     private func sampleProxy() {

@@ -22,7 +22,7 @@ enum Program {
         case .runGuard:
             awaitDisks(asked)
             return become(asked) { try $0.guardSidecar() }
-        case .runProxy: return become(asked) { $0.proxySidecar }
+        case .runProxy: return become(asked) { $0.besideRunningPostgres.proxySidecar }
         case .release:
             return configured(by: sources(asked)) { configuration, _ in
                 ReleaseProgram(configuration: configuration, modifiers: asked.modifiers).run().rawValue
@@ -49,10 +49,14 @@ enum Program {
     private static func check(_ asked: AgentArguments) -> Int32 {
         configured(by: sources(asked)) { configuration, notices in
             let missing = Disks(configuration, file: asked.path).missing()
-            let problems = missing.map { [$0.text] } ?? configuration.startProblems()
+            let running = configuration.ofRunningAgent
+            let ofChanges = running.map { ChangeCheck(running: $0, next: configuration).problems } ?? []
+            let problems = missing.map { [$0.text] } ?? configuration.startProblems() + ofChanges
             for problem in problems { StandardOutput.complain("matriarchd: \(problem)\n") }
             guard problems.isEmpty else { return configurationExit }
-            return output(SettingsManual.report(on: configuration, notices: notices))
+            let pending = running?.changes(to: configuration).filter { $0.change == .nodeRestart } ?? []
+            let report = SettingsManual.report(on: configuration, notices: notices)
+            return output(report + pending.map { "note: \($0)\n" }.joined())
         }
     }
 
@@ -83,7 +87,9 @@ enum Program {
             ProcessUsage.keepHeapSmall()
             Log.writeJSON(configuration.logFormat == .json)
             for notice in notices { Log.notice("\(notice)") }
-            let code = Service(configuration, asked).run()
+            let effective = configuration.besideRunningPostgres
+            for change in effective.changes(to: configuration) { Log.warning("\(change)") }
+            let code = Service(effective, asked).run()
             Log.flush()
             return code
         }

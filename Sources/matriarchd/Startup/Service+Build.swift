@@ -52,6 +52,7 @@ extension Service {
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
         let resolver = try Resolver(loop: loop, memory: configuration.stateDirectory + "/addresses")
+        HostAddresses.remember(resolver.lastGood)
         let agent = try Agent(
             loop: loop, configuration: configuration, journal: try journal(loop),
             publisher: try publisher(node, loop),

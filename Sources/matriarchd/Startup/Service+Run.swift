@@ -31,6 +31,7 @@ extension Service {
         agent.publisher.inherit(handover)
         agent.publisher.onInformed = { [unowned self] in answerChecks() }
         loop.after(Service.inspectionTime) { [unowned self] in answerChecks() }
+        configuration.leaveRecord()
         let handler = agent.makeControlHandler()
         do { try handler.start(ControlServer.socketPath(configuration.runtimeDirectory)) } catch {
             throw StartError("runtime_directory = '\(configuration.runtimeDirectory)': \(error)")
@@ -71,6 +72,13 @@ extension Service {
         try agent.states.start()
         agent.guardKeeper.connect()
         agent.proxyLink?.start()
+        // Under systemd a proxy outlives the restart that turns it off.
+        if agent.proxyLink == nil,
+            let proxy = Sockets.listener(at: configuration.runtimeDirectory + "/proxy.sock")
+        {
+            kill(proxy, SIGTERM)
+        }
+        agent.checkSettings(of: asked)
         try agent.poller.start()
         try agent.writeProbe.start()
         try agent.places.start()
@@ -113,6 +121,7 @@ extension Service {
             if changes.isEmpty { Log.notice("reload: nothing has changed") }
             configuration = configuration.reloaded(with: new)
             agent.reload(configuration)
+            configuration.leaveRecord()
         }
     }
 
@@ -121,9 +130,8 @@ extension Service {
     /// The new binary first checks the configuration in a child process, because nothing would renew the
     /// lease if it failed to start.
     private func replaceBinary(_ agent: Agent) {
-        let path = Service.binaryOnDisk
-        let arguments = Array(CommandLine.arguments.dropFirst()) + ["--check-config"]
-        BackgroundJob("successor", on: agent.loop).run({ Service.examine(path, arguments) }) {
+        let next = NextStart(running: configuration, asked: asked)
+        BackgroundJob("successor", on: agent.loop).run({ try Service.examine(next) }) {
             [self] result in
             switch result.get(or: { .unable("\($0)") }) {
             case .able(let takesHandover): giveWay(agent, withHandover: takesHandover)
@@ -168,26 +176,18 @@ extension Service {
         case unable(String)
     }
 
-    /// Runs the binary's configuration check.
-    private static func examine(_ path: String, _ arguments: [String]) -> Successor {
-        do {
-            let deadline = Deadline.after(.seconds(10))
-            let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
-            guard exit == .status(0) else { return .unable("\(path) --check-config: \(exit)\n\(error)") }
-            return .able(takesHandover: try Handover.isTaken(by: path, until: deadline))
-        } catch { return .unable("\(error)") }
+    private static func examine(_ next: NextStart) throws -> Successor {
+        let obstacles = try next.obstaclesToReplacement()
+        guard obstacles.isEmpty else { return .unable(obstacles.joined(separator: "\n")) }
+        let deadline = Deadline.after(NextStart.timeout)
+        return .able(takesHandover: try Handover.isTaken(by: NextStart.binary, until: deadline))
     }
 
     /// Re-executes the agent. It returns only on failure, which it logs.
     static func replaceProcess() {
         Log.flush()
-        let error = ChildProcess.become(Service.binaryOnDisk, CommandLine.arguments)
+        let error = ChildProcess.become(NextStart.binary, CommandLine.arguments)
         Log.error("the binary on disk can't be run: \(error)")
-    }
-
-    /// The path of the binary, where a package may have put another file than this process came from.
-    private static var binaryOnDisk: String {
-        ProcessTable.program(getpid())?.path ?? CommandLine.arguments[0]
     }
 
     /// systemd restarts an agent whose control thread no longer turns, and ends one that stops for too long.

@@ -86,7 +86,7 @@ extension Configuration {
 
     /// Nil when the proxy is turned off, and on a released node, whose Postgres has the port.
     var proxySidecar: Sidecar? {
-        guard proxyPort != 0 || proxyReadonlyPort != 0, !isReleased else { return nil }
+        guard hasProxy, !isReleased else { return nil }
         let always = [
             "--runtime-directory", runtimeDirectory, "--listen-address", listenAddress, "--port",
             String(proxyPort), "--read-port", String(proxyReadonlyPort), "--hold-time",

@@ -94,7 +94,7 @@ extension Configuration {
     }
 
     /// - Throws: why the state that is there would stop the start: another version may have written it.
-    private func storedState() throws(StartError) -> DurableState? {
+    func storedState() throws(StartError) -> DurableState? {
         let name = "the state in \(stateDirectory)"
         var file = TwoSlotFile(directory: stateDirectory)
         let state: DurableState
@@ -110,7 +110,7 @@ extension Configuration {
                 ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(error)")
         }
         guard state.member.name == nodeName else {
-            throw StartError("\(name) belongs to node_name = '\(state.member.name)'")
+            throw StartError("\(name) belongs to node_name = '\(state.member.name)': a member keeps its name")
         }
         return state
     }

@@ -61,10 +61,7 @@ extension RealPostgres {
 
         /// Another agent over the same Postgres.
         func beginAnew(_ node: ClusterNode, _ cluster: Cluster) throws {
-            func starts() -> Int { node.log().split(separator: "\n").count { $0.contains(" runs node=") } }
-            let before = starts()
-            try node.signalAgent(SIGUSR2)
-            try cluster.until("\(node.name) has another agent", within: Arena.timeout) { starts() > before }
+            try #require(try node.askForReplacement() == [])
             try cluster.until(cluster.isWhole, within: Arena.timeout)
         }
     }

@@ -1,0 +1,52 @@
+import Control
+import Platform
+import Supervision
+
+/// `matriarch config apply|export`.
+struct SettingsFileCommand: Subcommand {
+    private struct Answer: Encodable {
+        let verdict = CommandAnswer.Verdict.accepted
+        let changed: Bool
+        let differences: [SettingsFile.Difference]
+        let lines: [String]
+    }
+
+    let conversation: Conversation
+
+    private var present: Conversation.Reply<[String: String]> {
+        conversation.ask(.configExport, as: [String: String].self)
+    }
+
+    func export() -> ExitCode { present.then { succeed($0, lines: SettingsFile(values: $0).lines) } }
+
+    func apply() -> ExitCode {
+        let wanted: SettingsFile
+        do {
+            let path = invocation[.file].flatMap { $0 == "-" ? nil : $0 } ?? "/dev/stdin"
+            wanted = try SettingsFile(try Files.readAll(path, limit: SettingsFile.mostBytes), path: path)
+        } catch { return fail(.refused, "\(error)") }
+        return present.then { submit(wanted.differences(from: SettingsFile(values: $0))) }
+    }
+
+    /// The difference travels as that of `config set` and `config reset` does.
+    private func submit(_ differences: [SettingsFile.Difference]) -> ExitCode {
+        if differences.isEmpty { return show([], remarks: ["The cluster has these settings already"]) }
+        var request = invocation
+        request.arguments[.file] = differences.map { $0.key + ($0.to.map { "=" + $0 } ?? "") }
+            .joined(separator: "\n")
+        let change = Conversation(socketPath: conversation.socketPath, invocation: request)
+        guard invocation.has(.dryRun) else {
+            return ConfigCommand(conversation: change).change { show(differences, remarks: $0.lines) }
+        }
+        let (code, tried) = change.askForChange(change.agentArguments)
+        guard let tried else { return code }
+        return show(differences, remarks: tried.answer.lines + ["This was a dry run: nothing is changed"])
+    }
+
+    @discardableResult
+    private func show(_ differences: [SettingsFile.Difference], remarks: [String]) -> ExitCode {
+        let lines = differences.map(\.text) + remarks
+        return succeed(
+            Answer(changed: !differences.isEmpty, differences: differences, lines: lines), lines: lines)
+    }
+}

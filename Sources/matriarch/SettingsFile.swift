@@ -1,0 +1,72 @@
+import Config
+import Control
+import Platform
+import Postgres
+import Supervision
+
+/// The cluster-wide settings and parameters as a file, for `config apply` and `config export`.
+struct SettingsFile {
+    struct Difference: Encodable, Equatable {
+        let key: String
+        /// Nil for a parameter that the cluster does not set.
+        let from: String?
+        let to: String?
+
+        var text: String {
+            "\(key): \(from?.asSettingValue ?? "not set") → \(to?.asSettingValue ?? "not set")"
+        }
+    }
+
+    static let mostBytes = 1 << 20
+
+    /// All of the agents' shared settings, as they print them, and the parameters that are set.
+    private(set) var values: [String: String]
+
+    init(values: [String: String]) { self.values = values }
+
+    /// As in postgresql.conf, the last line for a key counts.
+    ///
+    /// - Throws: each mistake, with its line.
+    init(_ bytes: [UInt8], path: String) throws(Failure) {
+        values = [:]
+        var (shared, mistakes) = (Configuration.standard, [String]())
+        for entry in ConfigurationFile.parse(bytes) {
+            do {
+                let line = try entry.get()
+                if let mistake = take(line, &shared) { mistakes.append("\(line.number): \(mistake)") }
+            } catch { mistakes.append("\(error.number): \(error.text)") }
+        }
+        guard mistakes.isEmpty else {
+            throw Failure(mistakes.prefix(20).map { "\(path):\($0.withoutControls)" }.joined(separator: "\n"))
+        }
+        for setting in Setting.shared { values[setting.key] = setting.text(in: shared) }
+    }
+
+    /// - Returns: what is wrong with the line.
+    private mutating func take(_ line: ConfigurationFile.Line, _ shared: inout Configuration) -> String? {
+        if SettingInclude.Kind(rawValue: line.key) != nil {
+            return "\(line.key) is not followed: put those lines into this file"
+        }
+        do { _ = try SettingsChange(setting: ["\(line.key)=\(line.value)"]) } catch { return "\(error)" }
+        if let setting = Setting.named(line.key) { return shared.take(line.value.trimmed, for: setting) }
+        values[line.key] = line.value
+        return nil
+    }
+
+    var lines: [String] {
+        let own = Setting.shared.map(\.key)
+        func lines(_ keys: [String]) -> [String] {
+            keys.compactMap { key in values[key].map { "\(key) = \($0.asSettingValue)" } }
+        }
+        return ["# Matriarch"] + lines(own) + ["", "# PostgreSQL"]
+            + lines(values.keys.filter { !own.contains($0) }.sorted())
+    }
+
+    func differences(from present: SettingsFile) -> [Difference] {
+        // `auto` turns into `quorum` by itself.
+        let grown = Difference(key: SharedSetting.synchronousMode.key, from: "quorum", to: "auto")
+        return Set(values.keys).union(present.values.keys).sorted()
+            .map { Difference(key: $0, from: present.values[$0], to: values[$0]) }
+            .filter { $0.from != $0.to && $0 != grown }
+    }
+}

@@ -1,0 +1,54 @@
+import Config
+import Glibc
+import Platform
+import Postgres
+import Supervision
+
+/// What `matriarch doctor` says of this node's processes whose libraries an update has replaced.
+struct OldLibraries {
+    let configuration: Configuration
+
+    /// For the children of the postmaster, of which there may be thousands. The oldest come first.
+    private static let budget = Duration.milliseconds(500)
+
+    var findings: [Finding] {
+        do { return try ofOurs() + ofPostgres() } catch {
+            return [Finding(.note, "libraries", "the processes' libraries were not checked: \(error)")]
+        }
+    }
+
+    /// The guard is linked statically.
+    private func ofOurs() throws -> [Finding] {
+        let replace = "there: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
+        let remedies = [
+            "matriarch-proxy": replace,
+            "matriarch-tls": "it serves kept sessions of an earlier proxy: have their clients reconnect",
+        ]
+        let all = try Files.list("/proc").compactMap { Int32($0).flatMap(ProcessTable.entry) }
+        return finding(of: "matriarchd", [getpid()], remedy: replace)
+            + remedies.sorted { $0.key < $1.key }.flatMap { name, remedy in
+                let own = all.filter { $0.command == name }.map(\.pid).filter {
+                    ProcessTable.arguments($0)?.contains(configuration.runtimeDirectory) == true
+                }
+                return finding(of: name, own, remedy: remedy)
+            }
+    }
+
+    private func ofPostgres() throws -> [Finding] {
+        guard let postmaster = Postmaster.find(configuration.postgresInstance)?.entry.pid else { return [] }
+        let children = try ProcessTable.children(of: postmaster).sorted { $0.startTime < $1.startTime }
+        return finding(
+            of: "Postgres", [postmaster] + children.map(\.pid), remedy: "matriarch restart --rolling")
+    }
+
+    private func finding(of name: String, _ processes: [Int32], remedy: String) -> [Finding] {
+        let deadline = Deadline.after(Self.budget)
+        for process in processes where !deadline.isPast {
+            let old = ProcessTable.replacedLibraries(process).joined(separator: ", ")
+            if old.isEmpty { continue }
+            let text = "\(name) (process \(process)) still uses libraries that were replaced: \(old)"
+            return [Finding(.warning, "libraries", text, remedy: remedy)]
+        }
+        return []
+    }
+}

@@ -1,0 +1,98 @@
+import Config
+import Control
+import Platform
+import Supervision
+
+/// The readiness check `settings`, and the settings on disk that are not in force. On the control thread.
+final class SettingsCheck {
+    private struct Findings: Sendable {
+        /// What the verdict depends on.
+        var settings: Configuration?
+        var stamps: [Files.Stamp?] = []
+        var problems: [String] = []
+        var pending: [SettingChange] = []
+        var hasAddress = false
+        /// A node behind NAT has never had it.
+        var hadAddress = false
+    }
+
+    private let node: any NodeView
+    private let loop: EventLoop
+    private let asked: AgentArguments
+    private let report: ([ReadinessFault]) -> Void
+    private let limit = BackgroundJob.Limit(2)
+    private var found = Findings()
+    private var isRunning = false
+    /// What waits for a run that has yet to begin.
+    private var waiting: [() -> Void] = []
+
+    init(
+        node: any NodeView, loop: EventLoop, asked: AgentArguments,
+        report: @escaping ([ReadinessFault]) -> Void
+    ) {
+        (self.node, self.loop, self.asked, self.report) = (node, loop, asked, report)
+    }
+
+    /// Calls `done` when the node has the verdict on the files as they are now, or after a timeout.
+    func run(then done: @escaping () -> Void = {}) {
+        waiting.append(done)
+        guard !isRunning else { return }
+        isRunning = true
+        let served = exchange(&waiting, with: [])
+        let (next, before) = (NextStart(running: node.configuration, asked: asked), found)
+        BackgroundJob("settings check", on: loop).run(within: .seconds(3), limit: limit) {
+            try Self.examine(next, after: before)
+        } then: { [self] result in
+            do { found = try result.get() } catch { Log.info("the next start is not tried: \(error)") }
+            isRunning = false
+            if faults != node.settings.faults { report(faults) }
+            for done in served { done() }
+            if !waiting.isEmpty { run() }
+        }
+    }
+
+    /// The binary is run only when something has changed, and for as long as something is wrong or pending.
+    private static func examine(_ next: NextStart, after before: Findings) throws -> Findings {
+        var found = Findings()
+        if case .ok(let read, _) = Configuration.read(Program.sources(next.asked)) { found.settings = read }
+        let read = found.settings ?? next.running
+        found.pending = next.running.changes(to: read)
+        found.stamps = ([NextStart.binary] + AgentUser(of: read).files.map(\.path)).map(Files.stamp)
+        let address = next.running.nodeAddress
+        found.hasAddress = SocketAddress(host: address, port: 0) == nil || ChangeCheck.isOwn(address)
+        found.hadAddress = before.hadAddress || found.hasAddress
+        // The first run follows a start that has succeeded.
+        let isSame = before.stamps.isEmpty || found.stamps == before.stamps && read == before.settings
+        let mayFail = found.pending.contains { $0.change != .shared && $0.change != .creation }
+        if !isSame || mayFail || found.settings == nil || !before.problems.isEmpty {
+            found.problems = try next.problems()
+        }
+        return found
+    }
+
+    private var faults: [ReadinessFault] {
+        let name = node.configuration.nodeName
+        let lost = ReadinessFault(
+            .settings, "its machine no longer has the address \(node.configuration.nodeAddress)",
+            remedy: "give it back, or correct node_address on \(name) and restart matriarchd there")
+        return (found.hadAddress && !found.hasAddress ? [lost] : [])
+            + found.problems.prefix(1).map {
+                ReadinessFault(
+                    .settings, "its agent would not start again: \($0)",
+                    remedy: "correct that on \(name), where `matriarchd --check-config` lists all mistakes")
+            }
+    }
+
+    /// For `doctor`. They leave the values out, which every user could read there.
+    var findings: [Finding] {
+        let cluster = node.document.map(node.configuration.withWantedSettings)
+        return found.pending.compactMap { change in
+            guard let setting = Setting.named(change.key), cluster.map(setting.text) != change.new else {
+                return nil
+            }
+            return Finding(
+                .warning, "settings", "the new value of \(change.key) (\(change.origin)) is not in force",
+                remedy: change.remedy)
+        }
+    }
+}

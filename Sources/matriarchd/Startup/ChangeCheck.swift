@@ -1,0 +1,122 @@
+import Config
+import Consensus
+import Control
+import Glibc
+import Peers
+import Platform
+import Postgres
+import Supervision
+
+/// Finds the changes of a running node's settings with which it would not come back as the member that it is.
+struct ChangeCheck {
+    let running: Configuration
+    let next: Configuration
+
+    /// It may wait for a disk or a name server.
+    var problems: [String] {
+        let changes = running.changes(to: next)
+        if changes.isEmpty { return [] }
+        // `startProblems` reports a state that can't be read.
+        let document = (try? running.storedState())?.hard.committed?.document
+        return changes.compactMap { change in
+            (problem(onThisMachine: change) ?? document.flatMap { problem(with: change, in: $0) })
+                .map { "\(change.origin): \(change.key) = '\(change.new)': \($0)" }
+        }
+    }
+
+    private func problem(onThisMachine change: SettingChange) -> String? {
+        let (value, hasData) = (change.new, next.nodeKind == .data)
+        if value.isEmpty || value == "0" { return nil }
+        switch change.key {
+        case "postgres_port", "proxy_port", "proxy_readonly_port", "http_port", "peer_port":
+            return next.obstacle(to: change.key, Int(value) ?? 0).map { "\($0.cause): \($0.remedy)" }
+        case "listen_address": return next.obstacle(to: change.key, 0)?.cause ?? deafness
+        case "node_address": return addressProblem ?? deafness
+        case "proxy_pooler_port" where hasData:
+            return next.obstacle(to: change.key, next.proxyPoolerPort) == nil
+                ? "nothing listens there, so no client would get in: start the pooler first" : nil
+        case "proxy_socket_directory":
+            return Files.isDirectory(value) ? nil : "there is no such directory: make it for the agent's user"
+        case "hook_command", "pgbackrest_program":
+            return access(value, X_OK) == 0 ? nil : "there is no such program: install it, with mode 0755"
+        default: return nil
+        }
+    }
+
+    /// A node behind NAT has never had its address, so only the loss of one is a mistake.
+    private var addressProblem: String? {
+        let answer = Resolver.addresses(of: next.nodeAddress, port: 0)
+        if let failure = answer.failure { return "\(failure): `getent hosts` must show its address" }
+        guard Self.isOwn(running.nodeAddress), !Self.isOwn(next.nodeAddress) else { return nil }
+        return "this machine does not have that address: add it first, or restart the node when it has"
+    }
+
+    private var deafness: String? {
+        let addresses = Resolver.addresses(of: next.nodeAddress, port: 0).addresses
+        guard let only = SocketAddress(host: next.listenAddress, port: 0), !addresses.contains(only),
+            !SocketAddress.listening(on: "*", port: 0).contains(only), !next.peers.isEmpty,
+            only.isLoopback || addresses.contains(where: { !$0.isLoopback && Self.isOwn($0.host) })
+        else { return nil }
+        return "the node would listen at \(next.listenAddress) only, and the others call \(next.nodeAddress)"
+    }
+
+    /// Interfaces that can't be listed are no reason to refuse anything.
+    static func isOwn(_ host: String) -> Bool {
+        Resolver.addresses(of: host, port: 0).addresses.contains { (try? OwnNetworks.has($0.host)) ?? true }
+    }
+
+    private func problem(with change: SettingChange, in document: ClusterDocument) -> String? {
+        let move = "stop the node, move \(change.old) there, and start it"
+        switch change.key {
+        case "cluster_name" where change.new != document.clusterName:
+            return "a cluster keeps its name: set '\(document.clusterName)'"
+        case "node_kind" where change.new != document.member(MemberID(running.nodeName))?.kindName:
+            return "a member keeps its kind: `matriarch member remove` it, and let it join again"
+        case "state_directory" where !Files.isSame(change.old, change.new):
+            return "the member's state is not there: " + move
+        case "data_directory" where running.nodeKind == .data && !Files.isSame(change.old, change.new):
+            return "the member's data is not there: " + move
+        case "cluster_secret_file", "tls_ca_file":
+            guard document.members.count > 1, !keepsProof else { return nil }
+            return "the other members would refuse this one. `matriarch secret rotate` changes the secret, "
+                + "and it must stay until all members have certificates"
+        default: return nil
+        }
+    }
+
+    /// `startProblems` reports files that can't be loaded.
+    private var keepsProof: Bool {
+        let proofs = try? AgentUser(of: running).withRights {
+            (try running.loadProof(), try next.loadProof())
+        }
+        guard let (old, new) = proofs else { return true }
+        return old.secret != nil && old.secret == new.secret
+            || running.tlsCAFile != nil && next.tlsCAFile != nil
+    }
+}
+
+extension Configuration {
+    /// The settings of the last agent since the boot; nil when it has left no record.
+    private var recorded: Configuration? {
+        (try? Files.readText(recordPath)).map(withValues(ofRecord:))
+    }
+
+    /// Nil unless an agent runs in this runtime directory.
+    var ofRunningAgent: Configuration? {
+        Sockets.answers(ControlServer.socketPath(runtimeDirectory)) ? recorded : nil
+    }
+
+    /// While Postgres runs, a new agent keeps the values that only a restart of the node changes.
+    var besideRunningPostgres: Configuration {
+        guard let recorded, case let kept = beside(recorded), kept != self,
+            Postmaster.find(recorded.postgresInstance) != nil
+        else { return self }
+        return kept
+    }
+
+    func leaveRecord() {
+        do { try Files.replaceDurably(recordPath, Array(record.utf8), mode: 0o644) } catch {
+            Log.warning("--check-config can't compare with this agent's settings", [("error", "\(error)")])
+        }
+    }
+}

@@ -1,0 +1,43 @@
+import Lab
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Settings from a file", .serialized, .requiresPostgres, .requiresCluster)
+    struct ApplyTests {
+        @Test("config apply changes all or nothing, and resets the rest") func apply() throws {
+            try Arena.trial { cluster, _ in
+                let primary = try cluster.primary()
+                let (node, path) = (
+                    cluster.others(than: primary)[0], cluster.directory + "/shared/cluster.conf"
+                )
+                func export() throws -> String { try node.order("config", "export").output }
+                let first = try export()
+                func apply(_ more: String, _ flags: String...) throws -> Tool.Outcome {
+                    try cluster.machine.write(first + more, to: path)
+                    return try node.command(["config", "apply", path] + flags)
+                }
+                #expect(try apply("", "--json").output.contains(#""changed":false"#))
+                let wanted = "work_mem = 9MB\nmax_connections = 120\nsynchronous_mode = quorum_strict\n"
+                let preview = try apply(wanted, "--dry-run").output
+                #expect(preview.contains("work_mem: not set → '9MB'"), "\(preview)")
+                #expect(preview.contains("max_connections: a new value comes into force with a restart"))
+                for mistake in ["jit = perhaps", "work_men = 1MB", "fsync = off", "http_port = 1"] {
+                    #expect(try apply(wanted + mistake).status == 1, "\(mistake)")
+                }
+                #expect(try export() == first)
+
+                #expect(try apply(wanted, "--json").output.contains(#""changed":true"#))
+                #expect(try apply(wanted, "--json").output.contains(#""changed":false"#))
+                #expect(try node.view().synchronous.mode == "quorum_strict")
+                try cluster.until("all have it") {
+                    try cluster.nodes.allSatisfy { try $0.value("show work_mem") == "9MB" }
+                }
+                // The standby has not heard of this yet.
+                try primary.order("config", "set", "jit=off", "--no-wait")
+                #expect(try apply("").output.contains("jit: 'off' → not set"))
+                #expect(try export() == first)
+            }
+        }
+    }
+}
