@@ -4,8 +4,12 @@ matriarch_package: ""
 # The inventory's group whose machines are the members.
 matriarch_group: all
 matriarch_cluster_name: main
-# Further lines of matriarch.conf, as a dictionary.
+# Matriarch's settings, as a dictionary: those of each node, and the cluster-wide ones.
 matriarch_settings: {}
+# PostgreSQL's parameters, as a dictionary. With one, all that neither dictionary names is reset in the cluster.
+matriarch_parameters: null
+# Whether nodes and Postgres are restarted, one after the other, where a new value needs that.
+matriarch_restart: false
 # The major version of a new cluster. Empty: that of the distribution.
 matriarch_postgres_version: ""
 # The text of a pg_hba.conf. Empty: the cluster's rules are left alone.

@@ -1,4 +1,8 @@
 ---
+- name: Find the release of the distribution
+  ansible.builtin.setup:
+    gather_subset: [min]
+
 - name: Update apt's lists
   ansible.builtin.apt:
     update_cache: true

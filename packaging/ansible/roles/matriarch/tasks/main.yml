@@ -16,15 +16,28 @@
 - name: Look for a cluster
   ansible.builtin.import_tasks: inspect.yml
 
-- name: Install the packages
-  ansible.builtin.import_tasks: install.yml
+- name: Say that a new machine would be set up
+  ansible.builtin.debug:
+    msg: Matriarch would be installed and started here.
+  when: ansible_check_mode and inventory_hostname not in matriarch_holders
+  changed_when: true
 
-- name: Configure and start the node
-  ansible.builtin.import_tasks: node.yml
+- name: Set the members up
+  when: not ansible_check_mode or inventory_hostname in matriarch_holders
+  any_errors_fatal: true
+  block:
+    - name: Install the packages
+      ansible.builtin.import_tasks: install.yml
 
-- name: Wait until the cluster is whole
-  ansible.builtin.import_tasks: ready.yml
+    - name: Configure and start the node
+      ansible.builtin.import_tasks: node.yml
 
-- name: Configure the cluster
-  ansible.builtin.import_tasks: cluster.yml
-  when: inventory_hostname == ansible_play_hosts[0]
+    - name: Wait until the members are ready
+      ansible.builtin.import_tasks: ready.yml
+      vars:
+        matriarch_awaits_all: "{{ not matriarch_is_limited }}"
+      when: not ansible_check_mode
+
+    - name: Configure the cluster
+      ansible.builtin.import_tasks: cluster.yml
+      when: inventory_hostname == (ansible_play_hosts | select('in', matriarch_holders) | list + ansible_play_hosts) | first

@@ -36,26 +36,71 @@
   when: inventory_hostname not in matriarch_holders
   no_log: true
 
-- name: Write the settings
+- name: Compare the settings
   ansible.builtin.template:
     src: matriarch.conf.j2
-    dest: /etc/matriarch/matriarch.conf
+    dest: "{{ matriarch_file }}"
+    mode: "0644"
+  check_mode: true
+  register: matriarch_compared
+
+- name: Check the new settings on all members before any gets them
+  ansible.builtin.command:
+    cmd: matriarchd --check-config --config /dev/stdin
+    stdin: "{{ lookup('ansible.builtin.template', 'matriarch.conf.j2') }}"
+  register: matriarch_checked
+  changed_when: false
+  check_mode: false
+
+- name: Find out whether the agent runs, has read its file, and leads  # noqa: command-instead-of-module
+  ansible.builtin.shell: |
+    systemctl -q is-active matriarchd || { echo stopped; exit; }
+    [ {{ matriarch_socket | quote }} -nt {{ matriarch_file }} ] || echo outdated
+    status=$(matriarch status --json) || exit 0
+    python3 -c 'import json, sys; s = json.load(sys.stdin); print("leads" * (s.get("leader") == s["node"]))' <<<"$status"
+  args:
+    executable: /bin/bash
+  register: matriarch_agent
+  changed_when: false
+  check_mode: false
+
+- name: Write the settings of a node that does not run
+  ansible.builtin.template:
+    src: matriarch.conf.j2
+    dest: "{{ matriarch_file }}"
     mode: "0644"
     backup: true
-  register: matriarch_written
-
-- name: Check the settings
-  ansible.builtin.command: matriarchd --check-config
-  changed_when: false
+  diff: false
+  when: "'stopped' in matriarch_agent.stdout"
 
 - name: Start the node
   ansible.builtin.systemd:
     name: matriarchd
     enabled: true
     state: started
-  register: matriarch_started
 
-- name: Restart the agent alone for new settings  # noqa: no-handler command-instead-of-module
-  ansible.builtin.command: systemctl kill --kill-who=main --signal=SIGUSR2 matriarchd
-  when: matriarch_written is changed and matriarch_started.status.ActiveState == 'active'
-  changed_when: true
+- name: Note what a running node needs
+  ansible.builtin.set_fact:
+    matriarch_leads: "{{ 'leads' in matriarch_agent.stdout }}"
+    matriarch_needs_agent: "{{ 'stopped' not in matriarch_agent.stdout
+      and (matriarch_compared is changed or 'outdated' in matriarch_agent.stdout) }}"
+    matriarch_needs_restart: "{{ 'needs a restart of the node' in matriarch_checked.stdout }}"
+
+- name: Name the settings that wait for a restart of the node (matriarch_restart)
+  ansible.builtin.debug:
+    msg: "{{ matriarch_checked.stdout_lines | select('search', 'pending:') | list }}"
+  when: matriarch_needs_restart | bool
+
+# Each host includes the tasks of each member, so that all go through them in one order.
+- name: Change one running member after the other, the primary last
+  ansible.builtin.include_tasks:
+    file: change.yml
+    apply:
+      when: inventory_hostname == matriarch_member
+      any_errors_fatal: true
+  loop: "{{ [] if ansible_check_mode else
+    ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, 'matriarch_leads'))
+    | sort(attribute='1') | map('first') | list }}"
+  loop_control:
+    loop_var: matriarch_member
+  when: hostvars[matriarch_member].matriarch_needs_agent or hostvars[matriarch_member].matriarch_needs_restart
