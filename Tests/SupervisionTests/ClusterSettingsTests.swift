@@ -87,7 +87,14 @@ import Testing
         var change = SettingsChange()
         change.set = [PostgresSetting("work_mem", "8MB")]
         #expect(verdict(cluster(), change) == .accepted)
-        #expect(verdict(cluster(answering: ["b"]), change) == .tryAgain, "c was never heard")
+        #expect(verdict(cluster(answering: ["b"]), change) == .accepted, "each release keeps parameters")
+        var newest = change
+        newest.suspendsPrimary = true
+        for (answering, expected) in [(["b", "c"], CommandAnswer.Verdict.accepted), (["b"], .tryAgain)] {
+            let stage = cluster(answering: answering.map { MemberID($0) })
+            open(stage)
+            #expect(verdict(stage, newest) == expected, "\(answering) were heard")
+        }
         var older = Self.standby
         older.agentVersion = "0"
         #expect(verdict(cluster(older), change) == .refused)

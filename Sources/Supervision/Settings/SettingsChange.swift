@@ -96,11 +96,13 @@ extension Node {
         return change.onlyTakesBack ? nil : absence(for: change, document)
     }
 
-    /// Names the members that the change must wait for. A member that never reported may run an older agent.
-    /// A member that misses a longer lease could be forced into a new quorum while the others still write
-    /// under that lease.
+    /// Names the members that the change must wait for. One that never reported may run the last release,
+    /// which lacks the newest settings. One that misses a longer lease could be forced into a new quorum
+    /// while the others still write under that lease.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
         let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
+        let isNew = [SharedSetting.leaseExpiry, .maximumReplayTime].contains { $0.isChanged(by: change) }
+        guard isNew || change.leaseMilliseconds != nil else { return nil }
         let absent = document.servers.map(\.id).filter { member in
             member != me && (report(of: member) == nil || isLonger && !isReachable(member))
         }
