@@ -290,6 +290,9 @@ TEST = [
 
 def single_servers(major: int) -> Stage:
     without = tagged("figures") + (tagged("from15") if major < 15 else ())
+    if major == 19:
+        # The unpacked build has another glibc than the agent, which rightly names that.
+        without += ("/onlyAnotherCollationVersion",)
     return on_major(
         major,
         Stage("Postgres", tests=ON_POSTGRES, without=without, after=ALL_BUILT, share=1),

@@ -2,10 +2,10 @@
 public enum SecretSettings {
     public static let placeholder = "(hidden)"
 
-    /// The free texts that Postgres 14 to 18 show only to superusers, and that no ending below covers.
+    /// The free texts that Postgres 14 to 19 show only to superusers, and that no ending below covers.
     private static let ofSuperusers: Set = [
         "config_file", "data_directory", "dynamic_library_path", "extension_control_path",
-        "extension_destdir", "external_pid_file", "hba_file", "ident_file", "jit_provider",
+        "extension_destdir", "external_pid_file", "hba_file", "hosts_file", "ident_file", "jit_provider",
         "krb_server_keyfile", "log_directory", "log_filename", "oauth_validator_libraries",
         "output_plugin_libraries", "session_preload_libraries", "shared_preload_libraries", "ssl_ciphers",
         "ssl_dh_params_file", "ssl_ecdh_curve", "ssl_groups", "ssl_tls13_ciphers", "stats_temp_directory",

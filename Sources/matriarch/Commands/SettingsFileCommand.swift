@@ -17,9 +17,12 @@ struct SettingsFileCommand: Subcommand {
         conversation.ask(.configExport, as: [String: String].self)
     }
 
-    func export() -> ExitCode { present.then { succeed($0, lines: SettingsFile(values: $0).lines) } }
+    func run() -> ExitCode {
+        if invocation.entry.id == .configApply { return apply() }
+        return present.then { succeed($0, lines: SettingsFile(values: $0).lines) }
+    }
 
-    func apply() -> ExitCode {
+    private func apply() -> ExitCode {
         let wanted: SettingsFile
         do {
             let path = invocation[.file].flatMap { $0 == "-" ? nil : $0 } ?? "/dev/stdin"

@@ -65,9 +65,15 @@ final class SettingsCheck {
         let isSame = before.stamps.isEmpty || found.stamps == before.stamps && read == before.settings
         let mayFail = found.pending.contains { $0.change != .shared && $0.change != .creation }
         if !isSame || mayFail || found.settings == nil || !before.problems.isEmpty {
-            found.problems = try next.problems()
+            found.problems = try next.problems().map(withoutPassword)
         }
         return found
+    }
+
+    /// Everybody can read the status, and an error may quote a connection string.
+    private static func withoutPassword(_ problem: String) -> String {
+        guard problem.contains(#/(?i)password\s*[=:]|://|standby_source\b/#) else { return problem }
+        return (problem.split(separator: ": ").first ?? "") + " has a mistake"
     }
 
     private var faults: [ReadinessFault] {
@@ -75,7 +81,18 @@ final class SettingsCheck {
         let lost = ReadinessFault(
             .settings, "its machine no longer has the address \(node.configuration.nodeAddress)",
             remedy: "give it back, or correct node_address on \(name) and restart matriarchd there")
-        return (found.hadAddress && !found.hasAddress ? [lost] : [])
+        // A restart of the node takes these without a check.
+        let kept = [
+            ("cluster_name", node.configuration.clusterName, node.document?.clusterName),
+            ("node_kind", node.configuration.nodeKind.rawValue, node.document?.member(node.me)?.kindName),
+        ]
+        let changed = kept.compactMap { key, value, joined -> ReadinessFault? in
+            guard let joined, joined != value else { return nil }
+            return ReadinessFault(
+                .settings, "it runs with \(key) = '\(value)', and has joined with '\(joined)'",
+                remedy: "set that back on \(name), and restart matriarchd there")
+        }
+        return changed + (found.hadAddress && !found.hasAddress ? [lost] : [])
             + found.problems.prefix(1).map {
                 ReadinessFault(
                     .settings, "its agent would not start again: \($0)",

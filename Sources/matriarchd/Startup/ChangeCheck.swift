@@ -109,6 +109,8 @@ extension Configuration {
     /// While Postgres runs, a new agent keeps the values that only a restart of the node changes.
     var besideRunningPostgres: Configuration {
         guard let recorded, case let kept = beside(recorded), kept != self,
+            // An agent of release 0.4 may have restarted the node since, and has left the record as it was.
+            PostmasterFile(in: recorded.dataDirectory)?.port == String(recorded.postgresPort),
             Postmaster.find(recorded.postgresInstance) != nil
         else { return self }
         return kept

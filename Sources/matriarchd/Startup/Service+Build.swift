@@ -51,8 +51,7 @@ extension Service {
         let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.session)
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
-        let resolver = try Resolver(loop: loop, memory: configuration.stateDirectory + "/addresses")
-        HostAddresses.remember(resolver.lastGood)
+        let resolver = try resolver(loop)
         let agent = try Agent(
             loop: loop, configuration: configuration, journal: try journal(loop),
             publisher: try publisher(node, loop),
@@ -81,6 +80,12 @@ extension Service {
             agent.feed(.guardReported(report))
         }
         keeper.onLost = { [unowned agent] in agent.feed(.guardLost) }
+    }
+
+    private func resolver(_ loop: EventLoop) throws -> Resolver {
+        let resolver = try Resolver(loop: loop, memory: configuration.stateDirectory + "/addresses")
+        HostAddresses.remember(resolver.lastGood)
+        return resolver
     }
 
     private func journal(_ loop: EventLoop) throws -> EventJournal {

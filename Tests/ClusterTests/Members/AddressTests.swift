@@ -25,7 +25,7 @@ extension RealPostgres {
             }
         }
 
-        /// Its name server takes the questions and never answers. A look-up there outlasts each wait of a test.
+        /// Its name server never answers. A look-up there outlasts each wait of a test.
         private func clusterOfNames() throws -> Cluster {
             let cluster = try Arena.makeCluster(lease: .seconds(5))
             try publish(cluster.nodes.map(\.address), in: cluster)

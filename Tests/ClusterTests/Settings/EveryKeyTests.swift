@@ -106,6 +106,11 @@ extension RealPostgres {
                     }
                     try cluster.machine.write(good, to: node.configurationPath)
                 }
+                let unquoted = good + "standby_source = host=a password=sesame\n"
+                try cluster.machine.write(unquoted, to: node.configurationPath)
+                let told = try node.command("status", "--check").error
+                #expect(told.contains("matriarch.conf:") && !told.contains("sesame"), "\(told)")
+                try cluster.machine.write(good, to: node.configurationPath)
                 try cluster.untilCheckPasses()
                 #expect(try node.process(.postmaster) == postmaster && cluster.primary() === node)
             }
@@ -139,6 +144,27 @@ extension RealPostgres {
                     #expect(try node.view().member(node.name)?.tags == ["rack=1"])
                 }
                 try changeOne(cluster.others(than: try cluster.primary())[0], cluster)
+            }
+        }
+
+        @Test(
+            "Ports that change on all members at once take effect, and a new name is reported", .tags(.slow))
+        func allAtOnce() throws {
+            try onCluster { cluster in
+                for node in cluster.nodes { try set(["peer_port": "6501"], on: node) }
+                for node in cluster.nodes { try #require(try node.askForReplacement() == []) }
+                try cluster.untilCheckPasses()
+                for values in [["postgres_port": "6433"], ["cluster_name": "other"]] {
+                    try cluster.nodes.losePower()
+                    for node in cluster.nodes {
+                        try set(values, on: node)
+                        try node.returnPower()
+                    }
+                    try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                }
+                let node = cluster.nodes[0]
+                #expect(try node.value("show port", at: node.entrance) == "6433")
+                #expect(try node.command("status", "--check").error.contains("has joined with 'herd'"))
             }
         }
 

@@ -62,7 +62,7 @@ extension RealPostgres {
         private func makeLogical(_ cluster: Cluster) throws {
             for node in cluster.nodes {
                 let session = try Session(node.database, within: .seconds(10))
-                _ = try session.run("alter system set wal_level = logical")
+                _ = try session.run("alter system set wal_level = \(SlotStage.level)")
                 _ = try session.run("select pg_reload_conf()")
             }
             let node = try cluster.primary()
@@ -74,7 +74,7 @@ extension RealPostgres {
             try cluster.until(cluster.isWhole, within: Arena.timeout)
             for node in cluster.nodes {
                 let session = try Session(node.database, within: .seconds(10))
-                #expect(try session.value("show wal_level") == "logical")
+                #expect(try session.value("show wal_level") == SlotStage.level)
             }
         }
 

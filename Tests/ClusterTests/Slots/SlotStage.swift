@@ -3,8 +3,11 @@ import Platform
 import TestSupport
 import Testing
 
-/// Three nodes with `wal_level = logical` and a table `t` of numbers, for tests of logical slots.
+/// Three nodes with logical decoding and a table `t` of numbers, for tests of logical slots.
 final class SlotStage {
+    /// The lowest `wal_level` that allows logical slots.
+    static let level = ChosenPostgres.major < 19 ? "logical" : "replica"
+
     let cluster: Cluster
     private var written = 0
 
@@ -14,7 +17,7 @@ final class SlotStage {
     static func run(with settings: [String] = [], _ story: (SlotStage) throws -> Void) throws {
         let stage = SlotStage(try Arena.makeCluster())
         do {
-            try stage.start(["wal_level = logical"] + settings)
+            try stage.start(["wal_level = \(level)"] + settings)
             try story(stage)
         } catch {
             Issue.record("logs: \(try stage.cluster.keepLogs())")

@@ -21,7 +21,7 @@ import Testing
                 _ = try waitFor("it is replayed") { b.report.replayed ?? .zero >= written ? true : nil }
                 try b.hold(.keep(from: written))
                 try b.hold(.keep(from: first))
-                #expect(try held() == "\(written)")
+                #expect(try held().flatMap { LSN($0) } == written)
                 try b.hold(.keep(from: LSN(1 << 40)))
                 #expect(try held("restart_lsn <= pg_last_wal_replay_lsn()") == "t")
 

@@ -2,7 +2,7 @@ internal import Platform
 package import Supervision
 
 /// The file in which Postgres keeps a slot (replication/slot.c, ReplicationSlotOnDisk), as far as versions 14
-/// to 18 agree on it.
+/// to 19 agree on it.
 package struct SlotState {
     private(set) var bytes: [UInt8]
     package let name: String
