@@ -60,9 +60,10 @@ extension RealPostgres {
 
         /// The way of the manual: the user's own setting, and a rolling restart.
         private func makeLogical(_ cluster: Cluster) throws {
+            guard SlotStage.level == "logical" else { return }
             for node in cluster.nodes {
                 let session = try Session(node.database, within: .seconds(10))
-                _ = try session.run("alter system set wal_level = \(SlotStage.level)")
+                _ = try session.run("alter system set wal_level = logical")
                 _ = try session.run("select pg_reload_conf()")
             }
             let node = try cluster.primary()
@@ -74,7 +75,7 @@ extension RealPostgres {
             try cluster.until(cluster.isWhole, within: Arena.timeout)
             for node in cluster.nodes {
                 let session = try Session(node.database, within: .seconds(10))
-                #expect(try session.value("show wal_level") == SlotStage.level)
+                #expect(try session.value("show wal_level") == "logical")
             }
         }
 

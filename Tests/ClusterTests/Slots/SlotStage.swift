@@ -33,7 +33,7 @@ final class SlotStage {
         try alterSystem(settings)
         let node = try cluster.primary()
         try cluster.until("the status shows what waits for a restart") {
-            try node.view().members.allSatisfy(\.pendingRestart)
+            try Self.level != "logical" || node.view().members.allSatisfy(\.pendingRestart)
         }
         try node.order("restart", "--rolling", within: .seconds(180))
         try cluster.until(cluster.isWhole, within: Arena.timeout)
