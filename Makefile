@@ -56,7 +56,7 @@ test: postgres       ## what CI runs, as root: those, real clusters, the package
 test-long: postgres  ## the gate: all other cluster tests, once; or a part of test-release, PART=clusters, clients, sessions, sites, backups, moving, upgrade, package, debian13, ansible, watchdog, 14, 16, 17, 18, 19, crowd, versions, fuzz, seeds, figures
 	@$(TIERS) test-long --part '$(PART)' --only '$(ONLY)'
 
-test-release: postgres ## before a release: all parts, on all versions of PostgreSQL; three hours
+test-release: postgres ## before a release: all parts, on all versions of PostgreSQL; more than three hours
 	@$(TIERS) test-release --part '$(PART)' --only '$(ONLY)'
 
 lint:                ## formatting, as .swift-format says, of the files that have changed since it last passed
