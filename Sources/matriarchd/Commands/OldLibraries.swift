@@ -43,7 +43,11 @@ struct OldLibraries {
 
     private func finding(of name: String, _ processes: [Int32], remedy: String) -> [Finding] {
         let deadline = Deadline.after(Self.budget)
-        for process in processes where !deadline.isPast {
+        for (index, process) in processes.enumerated() {
+            if deadline.isPast {
+                let text = "only \(index) of \(processes.count) processes of \(name) were checked in time"
+                return [Finding(.note, "libraries", text)]
+            }
             let old = ProcessTable.replacedLibraries(process).joined(separator: ", ")
             if old.isEmpty { continue }
             let text = "\(name) (process \(process)) still uses libraries that were replaced: \(old)"

@@ -86,6 +86,8 @@ struct ChangeCheck {
 
     /// `startProblems` reports files that can't be loaded.
     private var keepsProof: Bool {
+        // Loading would make a new secret then, and a check must not.
+        guard next.tlsCAFile != nil || Files.exists(next.clusterSecretPath) else { return false }
         let proofs = try? AgentUser(of: running).withRights {
             (try running.loadProof(), try next.loadProof())
         }
