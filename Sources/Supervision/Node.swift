@@ -40,7 +40,7 @@ public struct Node: Sendable {
     var leadership: Leadership?
     var failover: Failover
     var rollCall = RollCall()
-    var relocation = Relocation()
+    var relocation: Relocation
     var switchover = Switchover()
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
@@ -94,7 +94,7 @@ public struct Node: Sendable {
         bootstrap = Bootstrap(grant: durable.grant, now: now)
         joining = Joining(hintedPeers: durable.origin?.peers ?? [])
         failover = Failover(pause: durable.hard.committed?.document.pause, now: now)
-        slots = Slots(now: now)
+        (slots, relocation) = (Slots(now: now), Relocation(binding: durable.binding))
         upgrading = Upgrading(view.upgrade, now: now)
         pulse = Pulse(now: now)
         peers.admitPositions(of: systemToTell)

@@ -48,6 +48,24 @@ import Testing
         }
     }
 
+    @Test func aVoterThatStayedGivesNoVoteToAnOriginalAfterItsRestart() throws {
+        let cluster = try moved(2, of: 3)
+        let told = cluster.run(within: .seconds(60)) {
+            $0.machine("a").agent.node?.relocation.claims["c"]?.claim.agents != nil
+        }
+        try #require(told != nil)
+        cluster.isolate("c")
+        cluster.crash("c")
+        cluster.boot("c")
+        cluster.run(for: .seconds(10))
+        let node = try #require(cluster.machine("c").agent.node)
+        let original = Sender(member: "a", instance: cluster.machine("a").agent.durable.instance, nonce: 1)
+        #expect(node.relocation.binding?.includes(original) == false)
+        #expect(node.peers.links.map(\.host) == ["a.new", "b.new"])
+        cluster.heal()
+        expectWhole(cluster, moved: 2)
+    }
+
     @Test func withoutOneVoterOnlyAnOperatorGoesOn() throws {
         let cluster = try moved(3, of: 3)
         cluster.crash("c")

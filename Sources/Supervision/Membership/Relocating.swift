@@ -88,6 +88,10 @@ extension Node {
             reason: "\(Self.whereabouts(of: movedVoters)); \(blockage.reason)", remedy: blockage.remedy)
     }
 
+    /// A voter that has stayed can be reached by the original of a copy, so its binding outlives its agent.
+    /// No vote of a moved voter counts without one.
+    var storedBinding: Relocation.Binding? { hasMoved ? nil : relocation.binding }
+
     /// With each beat: binds this member if it can, and tells the others where it is.
     mutating func seekMovedVoters() {
         guard raft.isForsaken, isInCluster, !rollback.isRolledBack, raft.isGenerationCommitted,
@@ -95,11 +99,13 @@ extension Node {
         else { return }
         if possibleVoters.contains(me), hasMajorityMoved, obstacleToBinding == nil {
             let heard = possibleVoters.map { relocation.claims[$0] }
-            relocation.bind(
-                Relocation.Binding(
-                    members: heard.map { $0?.claim.member ?? ownRecord },
-                    agents: heard.map { $0?.agent ?? nonce }, recorded: recordedAddresses))
+            let binding = Relocation.Binding(
+                members: heard.map { $0?.claim.member ?? ownRecord },
+                agents: heard.map { $0?.agent ?? nonce }, recorded: recordedAddresses)
+            if relocation.bind(binding), storedBinding != nil { persist() }
         }
+        // The next beat repeats the claim.
+        guard storedBinding == nil || store.ledger.isClean else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.claim = AddressClaim(member: ownRecord, agents: relocation.binding?.agents)
         envelope.report = ownReport()
@@ -134,6 +140,8 @@ extension Node {
         if case .follower(let follower) = raft.role, let leader = follower.leader, !raft.isForsaken {
             isOver = isOver || !binding.includes(leader)
         }
-        if isOver { relocation = Relocation() }
+        guard isOver else { return }
+        relocation = Relocation()
+        persist()
     }
 }

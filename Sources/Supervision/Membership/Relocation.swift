@@ -10,7 +10,7 @@ public struct AddressClaim: Hashable, Codable, Sendable {
 /// What this member knows of voters that are no longer at their addresses on record.
 struct Relocation: Sendable {
     /// The one agent of each voter with which this member takes part in elections.
-    struct Binding: Equatable, Sendable {
+    struct Binding: Hashable, Codable, Sendable {
         let members: [Member]
         let agents: [BootNonce]
         /// The voters' addresses on record. The binding ends when those change.
@@ -26,12 +26,18 @@ struct Relocation: Sendable {
     private(set) var voices: [MemberID: (agent: BootNonce, since: Instant)] = [:]
     private(set) var binding: Binding?
 
+    init(binding: Binding? = nil) { self.binding = binding }
+
     mutating func heard(_ sender: Sender, claiming claim: AddressClaim?, at now: Instant) {
         if let claim { claims[sender.member] = (claim, sender.nonce, now) }
         if voices[sender.member]?.agent != sender.nonce { voices[sender.member] = (sender.nonce, now) }
     }
 
-    mutating func bind(_ new: Binding) { binding = new }
+    /// - Returns: whether the binding is another than before.
+    mutating func bind(_ new: Binding) -> Bool {
+        defer { binding = new }
+        return binding != new
+    }
 
     /// Whether all other voters have bound themselves to the same agents.
     func isAgreed(by me: MemberID) -> Bool {

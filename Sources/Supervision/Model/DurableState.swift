@@ -66,6 +66,8 @@ public struct DurableState: Hashable, Codable, Sendable {
     public var witnesses: [SeenSequence] = []
     /// Set after the node discarded its state: the cluster that it belongs to. Such a node never bootstraps.
     public var origin: Belonging?
+    /// See `Node.storedBinding`.
+    var binding: Relocation.Binding?
 
     public init(instance: Instance, member: MemberID) {
         self.instance = instance

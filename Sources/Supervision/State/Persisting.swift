@@ -18,7 +18,7 @@ extension Node {
         // A rolled-back member must be detected again at its next start, however much it writes until then.
         state.sequence = rollback.isRolledBack ? store.ledger.began : store.ledger.sequence
         state.witnesses = rollback.seen
-        state.origin = store.origin
+        (state.origin, state.binding) = (store.origin, storedBinding)
         return state
     }
 
