@@ -65,11 +65,11 @@ lint:                ## formatting, as .swift-format says, of the files that hav
 simulate: build      ## the deciding code in a hostile simulated world; SEED=7 traces one, SEEDS=1..5000 runs many
 	nice -n 19 $(BIN)/matriarch-simulate $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1 SESSIONS=1, as root
+nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1 SESSIONS=1 ALARMS=1, as root
 	$(if $(OPERATOR),scripts/postgres 18 $(if $(PG_MAJOR),,&& scripts/postgres-minors))
 	$(BIN)/matriarch-nemesis $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(NODES),--nodes $(NODES)) $(if $(ARCHIVE),--archive) $(if $(OPERATOR),--operator) \
-		$(if $(SESSIONS),--keep-sessions) \
+		$(if $(SESSIONS),--keep-sessions) $(if $(ALARMS),--alarms) \
 		--history .build/nemesis-$(shell date +%s).jsonl
 
 soak: build postgres ## pgbench with a failover each minute: nothing may grow; MINUTES=120, as root

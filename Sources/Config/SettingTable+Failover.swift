@@ -6,8 +6,8 @@ extension Setting {
             change: .shared,
             help: """
                 How long a primary may accept writes without contact to a majority of the voters. Failover \
-                comes about this long after the primary stopped responding; every other timeout derives from \
-                it. Short leases need fast networks: 'matriarchd --check-config' prints the round trip that \
+                comes about this long after the primary stopped responding. \
+                Short leases need fast networks: 'matriarchd --check-config' prints the round trip that \
                 the lease allows.
                 """),
         Setting(

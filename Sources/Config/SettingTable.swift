@@ -73,7 +73,7 @@ extension Setting {
             "tls", \.tls, .choice, in: .cluster, change: .shared,
             help: """
                 'on': clients are offered TLS, and replication uses it, verified both ways. The agents issue \
-                and renew the certificates. A cluster that release 0.2 began has 'off' until it is set. \
+                and renew the certificates. \
                 Where replication_certificates is set, the default is 'off'.
                 """),
         Setting(
@@ -87,7 +87,7 @@ extension Setting {
             "tuning", \.tuning, .choice, in: .cluster, change: .shared,
             help: """
                 'auto': each member fits Postgres' memory, WAL and worker settings to its machine. Any value \
-                that you set wins. A cluster that release 0.2 began, or that began with adopted data, has \
+                that you set wins. A cluster that began with adopted data has \
                 'off' until it is set.
                 """),
         Setting(
@@ -95,8 +95,7 @@ extension Setting {
             change: .shared,
             help: """
                 Applications' writes are refused once a disk with data or WAL is this full, and let in again \
-                5 points lower. An alarm comes 10 points before. A cluster that release 0.2 began has 'off' \
-                until it is set.
+                5 points lower. An alarm comes 10 points before.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",

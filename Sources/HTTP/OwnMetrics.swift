@@ -73,6 +73,21 @@ extension Metric {
     private static let infoLabels = ["region", "agent_version", "postgres_version"]
 
     private static let cluster = [
+        Metric(
+            "matriarch_problem", .gauge, "1 for each alarm, warning and note, without its consequences.",
+            labels: ["kind", "member", "part", "severity"]
+        ) { scrape in
+            scrape.report.status.problemList.map { problem in
+                let subject = [
+                    ("kind", problem.kind), ("member", problem.member ?? ""), ("part", problem.part ?? ""),
+                ]
+                return Sample(labels: subject + [("severity", problem.severity.rawValue)], value: 1)
+            }
+        },
+        Metric("matriarch_xid_age", .gauge, "On the primary: the age of the oldest unfrozen transaction ID.")
+        {
+            scrape in scrape.report.checks.sample?.horizon.map { Double($0.transactions.value) }
+        },
         Metric("matriarch_term", .gauge, "The newest term that this node knows; each election makes one.") {
             scrape in Double(scrape.report.status.term)
         },

@@ -24,6 +24,7 @@ extension Page {
         let isPrimary = line.name == report.status.primary
         let isFollowing = !isPrimary && line.role == .replica && line.serving
         let follows: HTML = isFollowing ? " data-follows=\"\(upstream(line) ?? "")\"" : .none
+        let version = line.version.map { ", Postgres \($0)" } ?? ""
         let classes = "node \(tone(line))\(isPrimary ? " primary" : "")"
         return """
             <li id="node-\(line.name)" class="\(classes)" \
@@ -31,8 +32,8 @@ extension Page {
             data-lag="\(line.lagBytes.map(String.init) ?? "")" data-lsn="\(line.lsn?.bytes ?? 0)"\(follows)>
             <span class="role">\(role(line, isPrimary))</span>
             <h3><a id="to-\(line.name)" href="\(address(line))">\(line.name)</a></h3>
-            <p>\(doing(line, isPrimary))</p>\(why(line))
-            <p class="soft">\(line.voter ? "votes" : "no vote")\(checks(line))</p>
+            <p>\(doing(line, isPrimary))</p>
+            <p class="soft">\(line.voter ? "votes" : "no vote")\(version)</p>
             <div class="curve"></div></li>
 
             """
@@ -45,11 +46,10 @@ extension Page {
     }
 
     private func tone(_ line: StatusReport.Line) -> String {
-        if line.serving { return line.failedChecks.isEmpty ? "good" : "bad" }
-        switch line.state {
-        case .starting, .cloning, .rewinding, .joining, .fenced, .started: return "wait"
-        case .stopped, .failed, .unreachable: return "bad"
+        if report.status.problems(about: line.name).contains(where: { $0.severity == .alarm }) {
+            return "bad"
         }
+        return line.serving ? "good" : "wait"
     }
 
     /// In a region with a cascading standby, only that one streams from the primary.
@@ -65,7 +65,7 @@ extension Page {
             return line.ageMilliseconds.map { "last seen \(age($0)) ago" }
                 ?? "not seen since this agent started"
         }
-        if isPrimary { return "takes writes" }
+        if isPrimary { return report.status.writable ? "takes writes" : "takes no writes" }
         switch line.role {
         case .witness: return "holds no data, and votes"
         case .proxy: return "leads clients to the cluster"
@@ -75,21 +75,6 @@ extension Page {
         case .replica: return "is not streaming"
         case .primary, .none: return line.state.rawValue
         }
-    }
-
-    private func why(_ line: StatusReport.Line) -> HTML {
-        if let fault = line.failedChecks.first {
-            return "<p class=\"why\">not ready: \(fault.reason); \(fault.remedy)</p>"
-        }
-        guard !line.serving, line.reachable, let reason = line.reason else { return .none }
-        return "<p class=\"why\">\(reason)</p>"
-    }
-
-    private func checks(_ line: StatusReport.Line) -> String {
-        let failing = line.checks.failing
-        let version = line.version.map { ", Postgres \($0)" } ?? ""
-        guard line.reachable, !failing.isEmpty else { return version }
-        return version + ", check fails: " + failing.joined(separator: ", ")
     }
 
     private func age(_ milliseconds: Int64) -> String {

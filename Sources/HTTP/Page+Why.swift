@@ -5,16 +5,11 @@ extension Page {
     var why: HTML {
         guard isValid, let told = report.explain?() else { return "<section id=\"why\"></section>" }
         return """
-            <section id="why"><div><h2>Which members could take over now</h2>\(told.blockages.map(blockage))
+            <section id="why"><div><h2>Which members could take over now</h2>
             <dl>\(told.members.map { candidate($0, told) })</dl></div>
             <div><h2>If a machine is lost now</h2><dl>\(told.losses.map(loss))</dl>\
             \(zones(told))</div></section>
             """
-    }
-
-    private func blockage(_ blockage: Explanation.Blockage) -> HTML {
-        let remedy: HTML = blockage.remedy.map { "<p class=\"remedy\">What to do: \($0)</p>" } ?? .none
-        return "<p class=\"warning\">\(blockage.reason)</p>\(remedy)"
     }
 
     private func candidate(_ member: Explanation.Candidate, _ told: Explanation) -> HTML {

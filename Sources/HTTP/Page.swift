@@ -41,6 +41,7 @@ struct Page {
         <p id="pulse" class="still">\(WallClock.iso8601().prefix(19)) UTC</p></header>
         <main>
         <div aria-live="polite">\(verdictBox)</div>
+        \(problemList())
         \(facts)
         \(cluster)
         \(why)
@@ -81,29 +82,22 @@ struct Page {
         guard let primary = status.primary else {
             return Verdict(
                 tone: "bad", title: "Writes wait: there is no primary",
-                text: status.reason ?? "The members are comparing their WAL positions to choose one.")
+                text: "Port 5432 holds new clients for a while, and then refuses them.")
         }
         guard isWritable else {
             return Verdict(
                 tone: "bad", title: "Writes are blocked",
-                text: status.reason
-                    ?? "\(primary) is the primary, but its write probe has not succeeded lately."
+                text: "\(primary) is the primary, but its write probe has not succeeded lately."
             )
         }
-        let missing = status.members.filter { !$0.serving }.map(\.name)
-        if missing.isEmpty {
-            return Verdict(
-                tone: "good", title: "Writes work", text: "\(primary) is the primary. \(durability)")
+        let alarms = status.problemList.count { $0.severity == .alarm }
+        let text = "\(primary) is the primary. \(durability)"
+        if status.readOnly != nil {
+            return Verdict(tone: "bad", title: "Applications can only read", text: text)
         }
-        if missing.contains(primary) {
-            return Verdict(
-                tone: "wait", title: "Writes work",
-                text: "\(primary) is the primary. This node has no report of the members yet.")
-        }
-        return Verdict(
-            tone: "wait",
-            title: "Writes work, and \(list(missing)) \(missing.count == 1 ? "is" : "are") missing",
-            text: "\(primary) is the primary. \(durability)")
+        if alarms == 0 { return Verdict(tone: "good", title: "Writes work", text: text) }
+        let count = alarms == 1 ? "is an alarm" : "are \(alarms) alarms"
+        return Verdict(tone: "wait", title: "Writes work, but there \(count)", text: text)
     }
 
     private var durability: String {
@@ -126,14 +120,8 @@ struct Page {
         let verdict = verdict
         return """
             <section id="verdict" class="\(verdict.tone)"><h1>\(verdict.title)</h1>
-            <p>\(verdict.text)</p>\(paused)\(scheduled)\(backupTroubles)</section>
+            <p>\(verdict.text)</p>\(scheduled)</section>
             """
-    }
-
-    private var paused: HTML {
-        status.paused
-            ? "<p class=\"remedy\">Paused: no automatic failover until <code>matriarch resume</code>.</p>"
-            : .none
     }
 
     private var scheduled: [HTML] {
@@ -148,7 +136,7 @@ struct Page {
         return """
             <dl id="facts" class="facts">\(lease)
             <div><dt>Voters reachable</dt><dd>\(there) of \(voters.count)</dd></div>
-            <div><dt>Can do without</dt><dd>\(spare(there, of: voters.count))</dd></div>
+            <div><dt>Voters that may still fail</dt><dd>\(spare(there, of: voters.count))</dd></div>
             <div><dt>Term</dt><dd>\(status.term)</dd></div>
             <div><dt>Timeline</dt><dd>\(status.timeline.map(String.init) ?? "none yet")</dd></div>
             \(newestBackup)</dl>
@@ -157,12 +145,7 @@ struct Page {
 
     private func spare(_ there: Int, of all: Int) -> String {
         let left = there - (all / 2 + 1)
-        switch left {
-        case ..<0: return "a majority is missing"
-        case 0: return "none of them"
-        case 1: return "one of them"
-        default: return "\(left) of them"
-        }
+        return left < 0 ? "the quorum is lost" : String(left)
     }
 
     /// In seconds. Only the primary knows it to the moment: of another's lease it is what was last heard.

@@ -49,6 +49,8 @@ public struct Node: Sendable {
     var upgrading: Upgrading
     var requests = Requests()
     var announcer = Announcer()
+    var alarms = Alarms()
+    var writeTrail = WriteTrail()
 
     // The step.
     private(set) var now: Instant
@@ -129,6 +131,7 @@ public struct Node: Sendable {
         self.now = now
         effects = []
         giveHeadStart()
+        noteWrites()
         handle(event)
         if now >= pulse.due { beat() }
         judgeReadiness()
@@ -155,7 +158,7 @@ public struct Node: Sendable {
         case .tick: return drive(.tick)
         case .received(let envelope, let sender, let channel): receive(envelope, from: sender, on: channel)
         case .persisted(let token): settle(token)
-        case .stateUnwritten(let error): stateWriteFailed(error)
+        case .stateUnwritten(let error): store.writeFailed(error, at: now)
         case .guardReported(let report): guardReported(report)
         case .guardLost: guardLost()
         case .postgresReported(let report): postgresReported(report)
@@ -164,7 +167,9 @@ public struct Node: Sendable {
             health.reported(report)
             space.measured(report.disk, at: now)
             space.full.observe(isFull: hasFullDisk, at: now)
-        case .readinessReported(let report): if suspendedUntil == nil { readiness.reported(report) }
+        case .readinessReported(let report):
+            if suspendedUntil == nil { readiness.reported(report) }
+            alarms.hurry()
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text, let isWaiting):
             orderProgressed(job, text, isWaiting: isWaiting)
@@ -315,10 +320,12 @@ public struct Node: Sendable {
         let document = entry.document
         leadership?.committed(document, at: now)
         switchover.committed(entry)
+        alarms.hurry()
         if hasOpenLineage, let primary = document.primary { failover.primaryOpened(in: primary.epoch) }
         if isLeader {
             pulse.hurry(now)
             tellRemovedMembers(entry)
+            endAlarms(ofMembersNotIn: document)
             peers.prune(to: document)
         }
         if failover.committed(pause: document.pause, at: now) { recordPause(document) }
@@ -370,6 +377,7 @@ public struct Node: Sendable {
 
     private mutating func postgresReported(_ report: PostgresReport) {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
+        writeTrail.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
         // A person has changed a managed setting, so Postgres is configured again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
@@ -436,6 +444,7 @@ public struct Node: Sendable {
         case .configure(let configuration):
             postgres.configured(configuration, outcome)
             if succeeded { readiness.postgresConfigured(at: now) }
+            alarms.hurry()
         case .checkpoint(let successor, _):
             leadership?.primary.checkpointEnded(succeeded: succeeded)
             requests.checkpointEnded(begun: job.since)

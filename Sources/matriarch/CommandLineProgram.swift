@@ -43,6 +43,12 @@ enum CommandLineProgram {
         return .configuration
     }
 
+    private static func conversation(_ invocation: Invocation, _ configuration: Configuration) -> Conversation
+    {
+        Conversation(
+            socketPath: ControlServer.socketPath(configuration.runtimeDirectory), invocation: invocation)
+    }
+
     /// Compares what a command of patronictl or repmgr assumes with the cluster, before the command runs.
     private static func settleAndRun(
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
@@ -51,8 +57,7 @@ enum CommandLineProgram {
         guard invocation.assumptions.needsStatus || invocation.namesAsMember(configuration.clusterName) else {
             return run(invocation, sources, configuration)
         }
-        let socketPath = ControlServer.socketPath(configuration.runtimeDirectory)
-        var poller = StatusPoller(Conversation(socketPath: socketPath, invocation: invocation))
+        var poller = StatusPoller(conversation(invocation, configuration))
         guard let status = poller.poll() else { return poller.code }
         do { return run(try invocation.settled(by: status), sources, configuration) } catch {
             return fail(error.exitCode, "\(error)")
@@ -62,11 +67,11 @@ enum CommandLineProgram {
     private static func run(
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
     ) -> ExitCode {
-        let conversation = Conversation(
-            socketPath: ControlServer.socketPath(configuration.runtimeDirectory), invocation: invocation)
+        let conversation = conversation(invocation, configuration)
         let accounts = AccountCommand(conversation: conversation, configuration: configuration)
         return switch invocation.entry.id {
         case .status: StatusCommand(conversation: conversation).run()
+        case .alarms: AlarmsCommand(conversation: conversation).run()
         case .checks: ChecksCommand(conversation: conversation).run()
         case .explain: ExplainCommand(conversation: conversation).run()
         case .failover, .regionMove: FailoverCommand(conversation: conversation).run()

@@ -23,8 +23,8 @@ struct BackupViewTests {
         let lines = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
         #expect(lines.contains("Backups go to /b; the newest ended at 2026-12-26T23:12:38Z"))
         for why in (1...5).map({ "why \($0)" }) {
-            #expect(lines.contains { $0.hasPrefix("Backups: ") && $0.hasSuffix(why) })
-            #expect(report.findings.contains { $0.needsHands && $0.text.hasSuffix(why) })
+            #expect(lines.contains { $0.hasSuffix(why) })
+            #expect(report.findings.contains { $0.needsHands && $0.text.contains(why) })
         }
     }
 }

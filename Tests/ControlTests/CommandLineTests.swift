@@ -129,7 +129,8 @@ struct CommandTableTests {
         let open = CommandTable.all.filter(\.isReadOnly).map(\.name)
         #expect(
             open == [
-                "status", "checks", "explain", "member list", "config show", "access show", "access check",
+                "status", "alarms", "checks", "explain", "member list", "config show", "access show",
+                "access check",
                 "certificate authority", "backup list", "import patroni", "import repmgr", "url", "events",
                 "doctor",
             ])

@@ -96,7 +96,7 @@ import Testing
         report.writable = true
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
         report.members[1].checks = .init(total: 3, failing: ["vm"])
-        #expect(report.findings.map(\.text) == ["state started, failing checks: vm"])
+        #expect(report.findings.map(\.text) == ["check vm fails"])
         #expect(report.findings.first?.remedy == "matriarch checks pg2")
     }
 
@@ -123,7 +123,7 @@ import Testing
 
     @Test func everyFindingThatNeedsHandsSaysWhatToDo() {
         var report = StatusReport(cluster: "main", node: "pg1")
-        report.paused = true
+        (report.paused, report.writable) = (true, true)
         var line = StatusReport.Line(
             name: "pg2", state: .failed, role: .none, region: "iad", voter: true, address: "10.0.0.2",
             checks: .init(total: 3, failing: ["pg", "role"]), reachable: true, createdSeconds: 1)
@@ -133,7 +133,8 @@ import Testing
         (gone.name, gone.reachable) = ("pg3", false)
         report.members = [line, gone]
         let findings = report.findings
-        #expect(Set(findings.map(\.subject)) == ["cluster", "member", "lag", "settings", "slots"])
+        #expect(Set(findings.map(\.subject)) == ["cluster", "member", "settings"])
+        #expect(findings.contains { ["state failed", "lag is 1 GB", "audit"].allSatisfy($0.text.contains) })
         for finding in findings where finding.needsHands {
             #expect(finding.remedy?.isEmpty == false, "\(finding)")
         }
@@ -165,7 +166,7 @@ import Testing
         #expect(finding?.remedy == "matriarch region move ams, or set 'scl' there")
         let status = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
         let text = status.joined(separator: " ")
-        #expect(text.contains("Set to primary region ams on pg1, pg3, which moves nothing"))
+        #expect(text.contains("primary_region = 'ams' on pg1, pg3 has no effect"))
     }
 
     @Test func theWorstComesFirst() {

@@ -10,7 +10,8 @@ extension HelpText {
         let sections = CommandTable.all.map { entry in
             let others = entry.aliases.isEmpty ? "" : " Also `\(entry.aliases.joined(separator: "`, `"))`."
             let title = ([entry.name] + (entry.operand.map { [$0.usage] } ?? [])).joined(separator: " ")
-            return "\n## \(title)\n\n\(entry.summary)\n\(entry.details)\n\(permission(entry))\(others)\n"
+            let who = entry.isReadOnly || entry.place == .program ? "\n" + permission(entry) : ""
+            return "\n## \(title)\n\n\(entry.summary)\(others)\n\(entry.details)\(who)\n"
                 + table("flag", entry.flags.map { ($0.usage, $0.help) })
         }
         return """
@@ -19,7 +20,7 @@ extension HelpText {
             <!-- Made from the table of commands by `make docs`. -->
 
             Run `matriarch` on any member: the local agent answers, or forwards the command to the leader.
-            Every command takes these flags:
+            Unless it says otherwise, a command needs root or the agent's user. Each takes these flags:
 
             """ + table("flag", CommandTable.commonFlags.map { ($0.usage, $0.help) })
                 + table("exit code", ExitCode.allCases.map { ("\($0.rawValue)", $0.meaning) })

@@ -84,9 +84,16 @@ import Testing
     @Test func aFailingCheckIsNamedBelowTheTable() {
         var report = Self.report
         report.members[2].checks = .init(total: 3, failing: ["vm"])
+        report.members[2].failingLines = ["vm": "checkDisk: 2% free"]
         let lines = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
         #expect(lines.contains { $0.hasPrefix("pg2 ") && $0.contains("3 total, 2 passing") })
-        #expect(lines.filter { $0.contains(": check ") }.map { $0.prefix(21) } == ["  pg2: check vm fails"])
+        #expect(
+            lines.filter { $0.contains(": check ") } == ["warning  pg2: check vm fails: checkDisk: 2% free"])
+    }
+
+    @Test func theHelpHasEachCommandInOneGroup() {
+        let grouped = HelpText.groups.flatMap(\.commands).map(\.rawValue)
+        #expect(grouped.sorted() == CommandTable.all.map(\.name).sorted())
     }
 
     @Test func aClusterIsWholeWhenEveryMemberDoesItsWork() {

@@ -19,6 +19,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "state", type: DurableState.self),
         Format(name: "promise", type: Promise.self),
         Format(name: "promise-file", type: StateDirectory.PromiseFile.self),
+        Format(name: "alarm-file", type: AlarmFile.Content.self),
         Format(name: "event", type: LoggedEvent.self),
         Format(name: "event-level", type: EventRecord.Level.self),
         Format(name: "control-request", type: ControlRequest.self),

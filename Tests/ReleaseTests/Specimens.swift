@@ -78,6 +78,9 @@ final class Specimens {
         if type == Data.self { return Data([0, 255, UInt8(truncatingIfNeeded: counter)]) }
         if type == LSN.self { return LSN(0xA_0500_0000 + UInt64(counter)) }
         if type == [String: String].self { return [Self.madeUp + "key": Self.madeUp + place.field] }
+        if type == [String: Bool].self { return [Self.madeUp + "key": true] }
+        // A consequence is a problem again.
+        if place.field == "consequences" { return [Problem]() }
         return ()
     }
 }

@@ -85,7 +85,10 @@ extension Surface {
         let loop = try EventLoop()
         let hooks = try Hooks(loop: loop)
         var left: [Hooks.Occasion] =
-            [.beforePromote, .afterPromote, .alarm(kind: "KIND", text: "TEXT")]
+            [
+                .beforePromote, .afterPromote, .alarm(kind: "KIND", text: "TEXT"),
+                .resolved(kind: "KIND", text: "TEXT"),
+            ]
             + TypeFacts.cases(of: MemberRole.self).map { .role($0) }
         func callNext() {
             guard let occasion = left.popLast() else { return loop.stop() }

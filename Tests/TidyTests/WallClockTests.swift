@@ -27,6 +27,7 @@ import Testing
         "Sources/matriarchd/Runtime/ClockWatch.swift": "what is due, while the majority's clocks agree",
         "Sources/Control/Answers/ScheduledCommand+Date.swift": "the date of a scheduled command",
         "Sources/HTTP/DatedStatus.swift": "the date of a scheduled command",
+        "Sources/matriarchd/Storage/AlarmFile.swift": "the age of an alarm, through a reboot",
         "Sources/HTTP/Page.swift": "the time at which a page was written",
         "Sources/matriarchd/Reporting/StatusPublisher.swift": "the dates in `status`",
         "Sources/matriarch/Commands/DoctorCommand.swift": "whether something keeps it right",

@@ -35,10 +35,16 @@ public struct Misconfiguration: Sendable, CustomStringConvertible {
             atPrimary: [
                 "client_encoding = 'SJIS'", "datestyle = 'German'", "array_nulls = off",
                 "temp_file_limit = 0",
-                "standard_conforming_strings = off", "default_transaction_read_only = on",
+                "default_transaction_read_only = on",
                 "exit_on_error = on",
                 "synchronous_commit = off", "session_preload_libraries = 'not_installed'",
-            ].map { "alter database postgres set \($0)" },
+            ].map { "alter database postgres set \($0)" } + [
+                // From 19 on it can't be turned off.
+                """
+                do $$ begin alter database postgres set standard_conforming_strings = off;
+                exception when feature_not_supported then null; end $$
+                """
+            ],
             remedy: """
                 do $$ begin alter database postgres reset session_preload_libraries;
                 exception when invalid_catalog_name then null; end $$

@@ -36,6 +36,11 @@ final class History: Sendable {
         Date.ISO8601FormatStyle(includingFractionalSeconds: true).format(startedAt + Double(moment) / 1e6)
     }
 
+    func moment(of clockTime: String) throws -> Int {
+        let date = try Date.ISO8601FormatStyle(includingFractionalSeconds: true).parse(clockTime)
+        return Int(date.timeIntervalSince(startedAt) * 1e6)
+    }
+
     func note(_ operation: ClientOperation) {
         state.withLock { state in
             state.clientOperations.append(operation)
@@ -94,9 +99,9 @@ final class History: Sendable {
     }
 
     /// The longest time without an acknowledged write that ended after `moment`.
-    func longestGap(since moment: Int) -> Duration {
+    func longestGap(since moment: Int, begunBefore end: Int = .max) -> Duration {
         let times = state.withLock { $0.acknowledgements }.sorted() + [now]
-        let gaps = zip(times, times.dropFirst()).filter { $1 > moment }.map { $1 - $0 }
+        let gaps = zip(times, times.dropFirst()).filter { $1 > moment && $0 < end }.map { $1 - $0 }
         return .microseconds(gaps.max() ?? 0)
     }
 }

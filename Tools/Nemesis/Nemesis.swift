@@ -16,6 +16,8 @@ public final class Nemesis {
         /// Whether an operator works between the faults, and what the cluster says of its health is judged.
         public var hasOperator = false
         public var keepsSessions = false
+        /// See `AlarmDrill`.
+        public var judgesAlarms = false
         /// Where the history goes.
         public var history = ""
 
@@ -23,6 +25,7 @@ public final class Nemesis {
     }
 
     public static var faultNames: [String] { Fault.all.map(\.name) }
+    public static var drillNames: [String] { AlarmDrill.faults.map(\.name) }
     public static var operationNames: [String] { Operation.all.map(\.name) }
     public static var loadNames: [String] { allLoads().map(\.name) }
 
@@ -35,6 +38,9 @@ public final class Nemesis {
     private let operations: [Operation]
     /// Nil in a run without one.
     private let admin: Operator?
+    private let drill: AlarmDrill?
+    /// The faults that the drill has yet to try before it repeats one.
+    private var untried: [Fault] = []
     private var rounds = 0
     /// How many of `HealthJudge`'s complaints were said when they arose.
     private var told = 0
@@ -62,7 +68,12 @@ public final class Nemesis {
             operations: operations)
         (self.scene, self.operations) = (scene, operations ?? [])
         admin = scene.files.map { Operator(scene, $0, history) }
-        faults = Fault.all.filter { fault in
+        drill =
+            options.judgesAlarms
+            ? AlarmDrill(scene: scene, history: history, pager: try Pager(of: scene.cluster)) : nil
+        // Only an operator takes a misconfiguration back.
+        let drilled = Fault.all.filter { $0.name != "inside-postgres" } + AlarmDrill.faults
+        faults = (options.judgesAlarms ? drilled : Fault.all).filter { fault in
             (options.only.isEmpty || options.only.contains(fault.name))
                 && fault.leastNodes <= options.nodes && (scene.hasDisks || !fault.needsDisks)
                 && (options.archives || !fault.needsArchive)
@@ -152,6 +163,16 @@ public final class Nemesis {
     /// and must come right.
     private func round() throws {
         let start = history.now
+        if let drill {
+            if untried.isEmpty { untried = faults.shuffled(using: &plan) }
+            let found = try drill.round {
+                try fault(untried.popLast())
+            } repair: {
+                try comeRight(since: start)
+            }
+            for finding in found { printLine("           FOUND \(finding)") }
+            return complaints += found
+        }
         let first = try fault()
         switch Int.random(in: 0..<10, using: &plan) {
         case 0..<6:
@@ -247,8 +268,8 @@ public final class Nemesis {
         history.note(Mark(mark: Mark.whole, at: history.now, nodes: nodes, what: "seed \(options.seed)"))
     }
 
-    private func fault() throws -> Fault {
-        guard let fault = faults.randomElement(using: &plan) else { throw LabError("no strikes") }
+    private func fault(_ chosen: Fault? = nil) throws -> Fault {
+        guard let fault = chosen ?? faults.randomElement(using: &plan) else { throw LabError("no strikes") }
         let at = history.now
         scene.beginFault(seed: plan.next())
         lastFault = fault.name

@@ -108,6 +108,8 @@ final class Scene {
     /// What was not synced is lost with it.
     func losePower(of node: ClusterNode) throws {
         letDiskGoOn(of: node)
+        // The agent would otherwise outlive the disk, and raise an alarm about it.
+        if let agent = try? node.process(.agent) { _ = Stall.halt([agent]) }
         try disks[node.name]?.losePower()
         try node.losePower()
         try disks[node.name]?.returnPower()

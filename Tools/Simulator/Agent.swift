@@ -47,6 +47,9 @@ final class Agent {
             instance: machine.settings.member.instance, member: machine.settings.member.id)
     }
 
+    /// What the last agent has left.
+    private var alarms = AlarmMemory()
+
     private var world: World { machine.world }
     var sender: Sender { Sender(member: machine.id, instance: durable.instance, nonce: nonce) }
 
@@ -57,6 +60,7 @@ final class Agent {
         node = Node(
             settings: machine.settings, durable: durable, promise: promise, sameBoot: promise != nil,
             nonce: nonce, seed: world.random.next(), now: machine.now)
+        node?.inherit(alarms)
         links = []
         lane = OrderLane(machine) { [unowned self] job, outcome in feed(.postgresFinished(job, outcome)) }
         wakeAt = .never
@@ -76,6 +80,7 @@ final class Agent {
         guard process.isAlive else { return }
         process.die()
         while process.isPaused { world.schedule.resume(process) }
+        alarms = node?.alarmMemory ?? alarms
         node = nil
         lane = nil
         exitAction = nil
@@ -86,6 +91,7 @@ final class Agent {
 
     /// The disk is another one.
     func forgetEverything() {
+        alarms = AlarmMemory()
         durable = DurableState(instance: machine.settings.member.instance, member: machine.id)
         promise = nil
     }

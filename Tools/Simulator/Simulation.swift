@@ -103,6 +103,23 @@ public struct Simulation: Hashable, Sendable {
             world.fail("I29 liveness", "not for long: \(complaint)")
         }
         if options.archives { awaitArchive(world) }
+        awaitSilence(world)
+    }
+
+    /// Each alarm ends once the cluster is whole.
+    private func awaitSilence(_ world: World) {
+        func alarm() -> Problem? {
+            let nodes = world.machines.compactMap { machine in
+                machine.agent.node.flatMap { $0.isInCluster ? $0.status(at: machine.now) : nil }
+            }
+            return nodes.flatMap(\.problemList).first { $0.severity == .alarm }
+        }
+        for _ in 0..<60 where world.violation == nil {
+            if alarm() == nil { return }
+            world.run(until: world.now + .seconds(1))
+        }
+        guard world.violation == nil, !world.isExhausted, let left = alarm() else { return }
+        world.fail("I29 liveness", "the alarm \(left.key) does not end: \(left.text)")
     }
 
     /// I33: all that the primary has now, and so every acknowledged write, can soon be restored.

@@ -199,6 +199,8 @@ final class World {
         var putBacks = 0
         /// Why a primary opened last, as its own event says.
         var lastCause: EventRecord.Cause?
+        /// The events that tell of an alarm or of downtime.
+        var told: [EventRecord] = []
     }
 
     func observe(_ seen: Observation) {
@@ -208,6 +210,9 @@ final class World {
             newestCommitted = entry
         }
         if case .recorded(_, let event) = seen, let cause = event.cause { tally.lastCause = cause }
+        if case .recorded(_, let event) = seen, event.alarm != nil || event.outage != nil {
+            tally.told.append(event)
+        }
         guard violation == nil else { return }
         for index in audience[seen.sight.rawValue] {
             if let complaint = checkers[index].observe(seen, in: self) {

@@ -4,7 +4,7 @@ import Nemesis
 
 let usage = """
     usage: matriarch-nemesis [--minutes N] [--seed N] [--nodes N] [--only NAME,…] [--loads NAME,…]
-                             [--history FILE] [--archive] [--operator] [--keep-sessions]
+                             [--history FILE] [--archive] [--operator] [--keep-sessions] [--alarms]
            matriarch-nemesis soak [--minutes N]
 
     Makes a cluster on this machine, breaks it in ever new ways while clients write, and tells whether
@@ -14,6 +14,7 @@ let usage = """
       --seed     which strikes in which order; at random
       --nodes    3, or 5 for more kinds of partitions
       --only     of: \(Nemesis.faultNames.joined(separator: ", "))
+                 and with --alarms of: \(Nemesis.drillNames.joined(separator: ", "))
                  and of these, which imply --operator:
                  \(Nemesis.operationNames.joined(separator: ", "))
       --loads    of: \(Nemesis.loadNames.joined(separator: ", "))
@@ -21,6 +22,7 @@ let usage = """
       --archive  archives WAL with pgBackRest, and in the end restores and looks for every write there too
       --operator changes settings, secrets, versions and members between the strikes, and tells whether
                  `status --check` and `explain` were true
+      --alarms   lets one strike at a time last, and tells whether the hook and `events` were right
       --keep-sessions
                  sets proxy_sessions = keep
 
@@ -43,16 +45,12 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
             exit(0)
         }
         if isSoak, name != "--minutes" { fail("soak takes no \(name); see --help", 64) }
-        if name == "--archive" {
-            options.archives = true
-            continue
-        }
-        if name == "--keep-sessions" {
-            options.keepsSessions = true
-            continue
-        }
-        if name == "--operator" {
-            options.hasOperator = true
+        let switches: [String: WritableKeyPath<Nemesis.Options, Bool>] = [
+            "--archive": \.archives, "--keep-sessions": \.keepsSessions, "--operator": \.hasOperator,
+            "--alarms": \.judgesAlarms,
+        ]
+        if let option = switches[name] {
+            options[keyPath: option] = true
             continue
         }
         guard let value = rest.popFirst() else { fail("\(name) needs a value; see --help", 64) }
@@ -64,7 +62,8 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         case "--nodes": isTaken = take(Int(value).flatMap { [3, 5].contains($0) ? $0 : nil }, &options.nodes)
         case "--only":
             options.only = Set(value.split(separator: ",").map(String.init))
-            isTaken = options.only.isSubset(of: Nemesis.faultNames + Nemesis.operationNames)
+            isTaken = options.only.isSubset(
+                of: Nemesis.faultNames + Nemesis.drillNames + Nemesis.operationNames)
             if !options.only.isDisjoint(with: Nemesis.operationNames) { options.hasOperator = true }
         case "--loads":
             options.loads = Set(value.split(separator: ",").map(String.init))
@@ -76,6 +75,7 @@ func options(_ words: ArraySlice<String>, isSoak: Bool) -> Nemesis.Options {
         }
         if !isTaken { fail("\(name) can't be '\(value)'; see --help", 64) }
     }
+    if options.judgesAlarms, options.hasOperator { fail("--alarms and --operator exclude each other", 64) }
     if options.history.isEmpty { options.history = "nemesis-\(options.seed)-\(getpid()).jsonl" }
     return options
 }

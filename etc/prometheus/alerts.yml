@@ -3,6 +3,17 @@ groups:
   - name: matriarch
     rules:
       # Calls a person now.
+      - alert: MatriarchAlarm
+        # The kinds that are left out have rules of their own below.
+        expr: >-
+          max by (cluster, kind, member) (matriarch_problem{severity="alarm",
+          kind!~"no-writes|no-quorum|not-ready|source-fails|disk-read-only|disk-filling|verify-fails|(archive|backup)-.*"})
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has the alarm {{ $labels.kind }} {{ $labels.member }}"
+          description: "`matriarch alarms` has the cause and the remedy."
+
       - alert: MatriarchDiskReadOnly
         expr: max by (cluster) (matriarch_disk_read_only) == 1
         labels: {severity: critical}
@@ -63,6 +74,7 @@ groups:
 
       - alert: MatriarchMemberMissing
         expr: max by (cluster, member) (matriarch_member_serving) == 0
+          unless on (cluster, member) (matriarch_problem{severity="alarm"} or matriarch_problem{kind="member-stopped"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -79,6 +91,7 @@ groups:
 
       - alert: MatriarchStandbyFarBehind
         expr: max by (cluster, member) (matriarch_member_lag_bytes) > 64 * 1024 * 1024
+          unless on (cluster, member) matriarch_problem{kind=~"kept-behind|member-lost|member-stopped"}
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -453,7 +453,8 @@ def parts(seed: int) -> dict[str, list[Stage]]:
                 after=(*ALL_BUILT, "fetch 19"),
                 variables={"UPGRADE_TO": "19"},
             ),
-            *whole_major(19),
+            # Cancels are sent by the libpq of 18.
+            *(replace(s, after=(*s.after, "fetch 18")) for s in whole_major(19)),
         ],
         "crowd": [
             replace(crowd, name="many members", tests=tagged("manyMembers")),
@@ -484,6 +485,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
                 variables={"ON_DISK": "1"},
             ),
             operated_nemesis(10, seed),
+            nemesis("alarmed nemesis", minutes=25, seed=seed + 4, flags="--alarms"),
             simulator("fresh simulator seeds", first=seed, count=500),
             Stage(
                 "sweeps", tests=tagged("longSweep"), after=TESTS_BUILT, share=COMPUTES
@@ -525,6 +527,7 @@ def gate(seed: int) -> list[Stage]:
     )
     once = [
         operated_nemesis(5, seed),
+        nemesis("alarmed nemesis", minutes=5, seed=seed + 4, flags="--alarms"),
         drawn(regions, 0, *OTHER_MAJORS),
         *(stages[name] for name in on_default),
         replace(stages["sessions"], without=tagged("clients")),

@@ -104,11 +104,14 @@ struct CatalogSurvey {
     {
         guard var next = backups.map({ numbers(of: $0).lowerBound }).min() else { return [] }
         let (oldest, fork) = (next, (history.start?.bytes ?? 0) / segmentBytes)
-        let end = max(vouched ?? 0, backups.map { numbers(of: $0).upperBound }.max() ?? 0)
+        let backedUp = backups.map { numbers(of: $0).upperBound }.max() ?? 0
+        let end = max(vouched ?? 0, backedUp)
         var gaps: [BackupCatalog.Gap] = []
         func note(_ missing: Range<UInt64>) {
             // A new primary is still archiving what the former one had not.
             if let vouched, vouched <= missing.lowerBound, missing.upperBound <= fork { return }
+            // A queue is pushed in parallel, so later segments may arrive first.
+            if let vouched, max(vouched, backedUp) <= missing.lowerBound { return }
             gaps.append(
                 .init(
                     from: start(of: missing.lowerBound), to: start(of: missing.upperBound),

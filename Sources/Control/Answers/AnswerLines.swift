@@ -36,6 +36,9 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
     public var phases: [EventRecord.Phase]
     public var cause: EventRecord.Cause?
     public var former: String?
+    public var downtime: Outage?
+    /// See `EventRecord.alarm`.
+    public var alarm: Problem.Key?
 
     /// - Parameter time: of the wall clock, as `WallClock.iso8601` writes it.
     public init(_ record: EventRecord, time: String = WallClock.iso8601()) {
@@ -49,6 +52,7 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
         phases = record.phases
         cause = record.cause
         former = record.former?.name
+        (downtime, alarm) = (record.outage, record.alarm)
     }
 
     public func isOf(_ kind: EventKind) -> Bool { self.kind == kind.rawValue }

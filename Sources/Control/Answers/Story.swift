@@ -8,8 +8,22 @@ public struct Story: Hashable, Codable, Sendable {
     /// What went before it and came of it, oldest first.
     public var events: [LoggedEvent]
 
-    /// The write downtime, as the sum of the opening's phases.
+    /// The sum of the opening's phases.
     public var milliseconds: Double { opening.phases.reduce(0) { $0 + $1.milliseconds } }
+
+    /// Such as `5600 ms without writes`; nil where writes have not stopped.
+    public var downtime: String? {
+        // The phases that an agent before release 0.5 has recorded may be only the end of the outage.
+        guard opening.downtime != nil || ![.founded, .returned].contains(opening.cause) else { return nil }
+        let isLowerBound = opening.downtime?.isLowerBound ?? (opening.cause != .switchover)
+        let length = Story.length(opening.downtime.map { Double($0.milliseconds) } ?? milliseconds)
+        return "\(isLowerBound ? "at least " : "")\(length) without writes"
+    }
+
+    public static func length(_ milliseconds: Double) -> String {
+        let whole = Int(milliseconds.rounded())
+        return whole < 10_000 ? "\(whole) ms" : "\(whole / 1000).\(whole % 1000 / 100) s"
+    }
 
     /// The former primary; nil when there was none, or it was the same member.
     public var former: String? { opening.former }
@@ -19,6 +33,7 @@ public struct Story: Hashable, Codable, Sendable {
         let new = opening.node
         let old = former == new ? nil : former
         let takes = old.map { "\(new) took over from \($0)" } ?? "\(new) became primary"
+        if let reason = opening.downtime?.reason { return "\(takes): \(reason)" }
         switch opening.cause {
         case .founded: return "\(new) bootstrapped the cluster and is primary"
         case .switchover: return "\(takes) in a switchover"
@@ -35,6 +50,7 @@ public struct Story: Hashable, Codable, Sendable {
         let kinds: [EventKind] = [.postgresHung, .stateUnwritten, .postgresEnded, .fenced, .stopping]
         let told = events.filter { $0.node == former || $0.node == opening.node }
         return kinds.lazy.compactMap { kind in told.last { $0.isOf(kind) }?.text }.first
+            .map { String($0.split(separator: Problem.remedyMark).first ?? "") }
     }
 }
 
@@ -77,12 +93,12 @@ extension LoggedEvent {
     /// What an operator changed, and what became of data, settings or sessions beside a takeover.
     private static let weighty: [EventKind] = [
         .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled, .sessionsMoved,
-        .clusterPromoted,
+        .clusterPromoted, .memberStopped, .resolved,
     ]
 
     /// Whether the event can be left out when a takeover went well.
     public var isRoutine: Bool {
-        (level == "info" || level == "notice") && !Self.weighty.contains(where: isOf)
+        (level == "info" || level == "notice") && alarm == nil && !Self.weighty.contains(where: isOf)
     }
 
     /// Since 1970; nil when the time can't be read.

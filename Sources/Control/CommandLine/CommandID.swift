@@ -5,6 +5,7 @@
 /// command needs. A test checks that each case has one entry in `CommandTable`.
 public enum CommandID: String, CaseIterable, Sendable {
     case status = "status"
+    case alarms = "alarms"
     case checks = "checks"
     case explain = "explain"
     case failover = "failover"

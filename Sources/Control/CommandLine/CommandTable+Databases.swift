@@ -92,7 +92,7 @@ extension CommandTable {
                 Both are named after APP, in lower case and with _ for -. Prints DATABASE_URL with a new
                 password and all members; with --format single, or where no agent runs, only this node.
                 An application that was detached gets its database and objects back. Other roles
-                can't connect to that database, unless release 0.2 created the cluster.
+                can't connect to that database.
                 """,
             operand: app, flags: [superuser, urlFormat, urlHost]),
         CommandEntry(

@@ -118,7 +118,7 @@ public enum CommandTable {
 
                 For --check the cluster is whole when every member is reachable, in state started, does its
                 work and is ready. Each member tries its readiness anew for that: see `matriarch checks`. Lag,
-                a pause, the number of voters and the vm check do not count: see `matriarch doctor`.
+                a pause, the number of voters, the vm check and unreachable proxy members do not count.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
@@ -126,6 +126,10 @@ public enum CommandTable {
                 CommandFlag(.wide, help: "add each member's address, LSN and synchronous state"),
                 CommandFlag(.check, help: "exit with 1 unless the cluster is writable and whole"),
             ],
+            isReadOnly: true, place: .agent, exits: queryExits),
+        CommandEntry(
+            id: .alarms, summary: "Say what is wrong now, with cause and remedy.",
+            details: "Exits with 1 if there is an alarm. `matriarch status` has the warnings too.",
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .checks, aliases: ["checks list"], summary: "List every check of every member.",

@@ -1,19 +1,53 @@
 /// Help of the command line, made from the table.
 public enum HelpText {
+    /// The commands by task, daily work first.
+    static let groups: [(title: String, commands: [CommandID])] = [
+        ("look at the cluster", [.status, .alarms, .explain, .events, .checks, .doctor, .sessions]),
+        ("maintain it", [.failover, .restart, .pause, .resume, .connect]),
+        ("settings", [.configShow, .configSet, .configReset, .configApply, .configExport]),
+        ("backups", [.backupList, .backupCreate, .backupVerify, .backupConfigure, .restore]),
+        (
+            "applications",
+            [
+                .url, .attach, .detach, .userList, .userCreate, .userDrop, .databaseList, .databaseCreate,
+                .databaseDrop,
+            ]
+        ),
+        (
+            "members",
+            [.memberList, .memberRemove, .reinit, .memberPromoteVoter, .memberDemoteVoter, .regionMove]
+        ),
+        (
+            "security",
+            [
+                .accessShow, .accessCheck, .accessSet, .accessReset, .passwordRotate, .secretCreate,
+                .secretRotate, .certificateAuthority,
+            ]
+        ),
+        ("major upgrades", [.upgrade, .upgradeCancel, .upgradeFinish, .upgradeRollback]),
+        ("disasters", [.quorumForce, .clusterPromote]),
+        ("move in or out", [.importPatroni, .importRepmgr, .adopt, .release]),
+    ]
+
+    private static func rows(of id: CommandID) -> [(String, String)] {
+        guard let entry = CommandTable.entry(id.rawValue) else { return [] }
+        guard id == .failover else { return [(entry.name, entry.summary)] }
+        return [
+            ("switchover", entry.summary), (entry.name, "The same; with --force even if commits are lost."),
+        ]
+    }
+
     /// What `matriarch --help` prints.
     public static var overview: String {
-        let rows = CommandTable.all.map { entry in
-            let others = entry.aliases.joined(separator: ", ")
-            return (entry.name, entry.summary + (others.isEmpty ? "" : " (also: \(others))"))
-        }
+        let width = CommandTable.all.map(\.name.count).max()
+        let sections = groups.map { "\($0.title):\n" + columns($0.commands.flatMap(rows), width: width) }
         return """
             usage: matriarch COMMAND [FLAG…]
 
             Run it on any member: the local agent answers, or forwards the command to the leader.
             Commands of patronictl and repmgr, such as `list` and `cluster show`, work too or name ours.
 
-            commands:
-            \(columns(rows))
+            \(sections.joined(separator: "\n"))
             every command takes:
             \(columns(CommandTable.commonFlags.map { ($0.usage, $0.help) }))
             exit codes:
@@ -57,8 +91,8 @@ public enum HelpText {
         }
     }
 
-    private static func columns(_ rows: [(String, String)]) -> String {
-        let width = rows.map(\.0.count).max() ?? 0
+    private static func columns(_ rows: [(String, String)], width: Int? = nil) -> String {
+        let width = width ?? rows.map(\.0.count).max() ?? 0
         return rows.map { left, right in
             "  " + left + String(repeating: " ", count: width - left.count + 2) + right + "\n"
         }.joined()

@@ -2,35 +2,6 @@ internal import Platform
 public import Supervision
 
 extension StatusReport {
-    /// What keeps the cluster from being restored.
-    public var backupTroubles: [Finding] {
-        let remedy = "repair the archive before pg_wal fills the primary's disk"
-        let archiving = archive?.failure.map {
-            Finding(.alarm, "backup", "WAL is not archived: \($0)", remedy: remedy)
-        }
-        return [archiving].compactMap(\.self) + repositories.flatMap(Self.troubles)
-    }
-
-    private static func troubles(_ prefix: String, _ backup: BackupStatus) -> [Finding] {
-        let (record, test) = (backup.record, backup.verification)
-        let troubles: [(Finding.Severity, text: String?, remedy: String)] = [
-            (
-                .alarm, record?.gap,
-                "matriarch backup create, unless `matriarch backup list` shows one running"
-            ),
-            (.alarm, record?.damage, "repair what `matriarch checks` names, then: matriarch backup create"),
-            (.warning, record?.failure, "repair what the error names, then: matriarch backup create"),
-            (.warning, record?.overdue, "matriarch backup create"),
-            (
-                .alarm, test?.failure.map { "the restore test on \(test?.member ?? "") failed: \($0)" },
-                "matriarch backup create --type full, then: matriarch backup verify"
-            ),
-        ]
-        return troubles.compactMap { severity, text, remedy in
-            text.map { Finding(severity, "backup", prefix + $0, remedy: remedy) }
-        }
-    }
-
     /// Where backups go and how old the newest is; nil while they are off.
     public var backupSummary: String? {
         let none = upgrade == nil ? "there is none yet" : "there is none of this version yet"
@@ -55,8 +26,7 @@ extension StatusReport {
 
     /// For `matriarch doctor`. A cluster without a repository may be backed up by other means.
     var backupFindings: [Finding] {
-        let troubles = backupTroubles
-        guard troubles.isEmpty, let backupSummary else { return troubles }
+        guard let backupSummary else { return [] }
         guard repositories.contains(where: { $0.backup.record?.newest == nil }) else {
             return [Finding(.ok, "backup", "backups \(backupSummary)")]
         }

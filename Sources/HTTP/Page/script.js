@@ -4,7 +4,7 @@
     "use strict";
     var every = 1000, timeout = 3000, kept = 90;
     var heard = performance.now(), history = {}, sources = {}, busy = false;
-    var parts = ["verdict", "facts", "members", "why", "events"];
+    var parts = ["verdict", "problems", "facts", "members", "why", "events"];
     var $ = function (id) { return document.getElementById(id); };
 
     function take(text) {
@@ -86,8 +86,9 @@
             svg("path", { d: path }));
         var words = document.createElement("p");
         words.className = "soft";
-        words.textContent = (line.role === "primary" ? "writes, at most " + size(most) + "/s" : "lag, at most " + size(most))
-            + " in " + line.points.length + " s";
+        var peak = line.role === "primary" ? "peak of " + size(most) + "/s of WAL" : "peak lag of " + size(most);
+        words.textContent = (most ? peak : line.role === "primary" ? "no WAL" : "no lag")
+            + " in the last " + line.points.length + " s";
         place.replaceChildren(picture, words);
     }
 

@@ -10,6 +10,8 @@ public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     /// Starting up, shutting down, or in recovery without hot standby.
     public static let cannotConnectNow = SQLState("57P03")
     public static let tooManyConnections = SQLState("53300")
+    /// Among others the refusal of a transaction ID shortly before the wraparound.
+    static let limitExceeded = SQLState("54000")
 
     /// The database does not exist, or takes no sessions.
     var isClosedDatabase: Bool { code == "3D000" || code == "55000" }

@@ -15,7 +15,7 @@ final class StatusQuery {
     /// The postmaster that the session belongs to: another one's sessions are gone.
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
     private var checkedVersion: Files.Stamp?
-    private var control: (stamp: Files.Stamp, data: ControlData)?
+    private var control: (stamp: Files.Stamp, programs: String, data: ControlData)?
     private var listed: (stamp: Files.Stamp, timelines: [Timeline])?
     private var unansweredSince: Instant?
     /// Until then, a Postgres that has refused a session as starting or stopping is not asked again.
@@ -435,9 +435,11 @@ final class StatusQuery {
 
     private func controlData() throws -> ControlData {
         let stamp = Files.stamp(instance.data("global/pg_control"))
-        if let control, control.stamp == stamp { return control.data }
+        // An upgrade changes the programs after the file, and those of another version misread it.
+        let programs = instance.binDirectory
+        if let control, control.stamp == stamp, control.programs == programs { return control.data }
         let data = try ControlData.read(instance)
-        if let stamp { control = (stamp, data) }
+        if let stamp { control = (stamp, programs, data) }
         return data
     }
 }

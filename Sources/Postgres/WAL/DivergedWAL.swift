@@ -25,6 +25,9 @@ struct DivergedWAL {
         guard !names.isEmpty else { return "none of the diverged WAL is left to save: \(divergence)" }
         let target = "\(directory)/\(Self.name(divergence))"
         if Files.exists(target) { return "the diverged WAL is in \(target) already" }
+        if changesNoData(divergence, in: names) {
+            return "the WAL of \(member) past the change of timeline changed no data, and is not kept"
+        }
         let kept = Array(names.prefix(Int(Self.limitBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
@@ -46,6 +49,36 @@ struct DivergedWAL {
         try Files.renameDurably(unfinished, to: target)
         try removeOldest(besides: Self.name(divergence))
         return "\(bytes.byteSize) of diverged WAL are kept in \(target)"
+    }
+
+    /// Whether the WAL was read to its end, and has only checkpoints, pruning and the agent's test writes:
+    /// what an idle primary leaves that is shut down after its standbys.
+    private func changesNoData(_ divergence: Divergence, in names: [String]) -> Bool {
+        guard divergence.fork.timeline == divergence.end.timeline, names.count <= 3, let first = names.first,
+            let last = names.last
+        else { return false }
+        let arguments = [
+            "--path", instance.data("pg_wal"), "--start", "\(divergence.fork.lsn)", "--end",
+            "\(divergence.end.lsn)", first, last,
+        ]
+        var (testWrites, isHarmless) = (Set<Substring>(), true)
+        let error = try? instance.dumpWAL(arguments, until: .after(.seconds(5)), isWanted: { isHarmless }) {
+            line in
+            guard isHarmless, line.hasPrefix("rmgr:") else { return }
+            guard
+                let (_, manager, xid, what) = line.firstMatch(
+                    of: #/^rmgr: (\w+).*? tx: +(\d+),.*? desc: (.*)/#)?.output
+            else { return isHarmless = false }
+            if what.hasPrefix("MESSAGE transactional, prefix \"matriarch\"") {
+                testWrites.insert(xid)
+            } else {
+                isHarmless =
+                    xid == "0"
+                    ? ["XLOG", "Standby", "Heap2"].contains(manager)
+                    : manager == "Transaction" && testWrites.contains(xid)
+            }
+        }
+        return isHarmless && error == ""
     }
 
     /// The files that hold WAL from the fork to the end, in order.

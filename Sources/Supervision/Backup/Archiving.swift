@@ -15,13 +15,16 @@ struct Archiving: Sendable {
     /// The archive is complete up to here, as the last primary said. A failover may have cut the history
     /// before this position.
     private(set) var upTo: Position?
-    /// The failure that the primary has raised an alarm for.
+    /// The failure that has lasted for `timeout`.
     private(set) var failure: String?
     private var lag: ArchiveLag?
     /// On the primary: its last round since Postgres started or was promoted.
     private(set) var lastRound: (at: Instant, nextAt: LSN, failingSince: Instant?)?
 
     var news: ArchiveNews? { isOn == true ? ArchiveNews(upTo: upTo, failure: failure, lag: lag) : nil }
+
+    /// On the primary: no round has succeeded since the last failure, or since it took the role.
+    var isInDoubt: Bool { isOn != false && (lastRound == nil || lastRound?.failingSince != nil) }
 
     mutating func heard(_ beacon: Beacon) {
         // A primary that is not open yet may not know whether its Postgres archives.
@@ -105,13 +108,11 @@ extension Node {
         guard let round = outcome.archive, writesAsPrimary, let timeline = view.primary?.timeline,
             outcome.report.position?.timeline == timeline
         else { return }
-        let before = archiving.failure
         archiving.roundEnded(round, on: timeline, at: now)
-        if let missing = round.missing { record(.archiveGap, .alarm, missing) }
-        if let failure = archiving.failure, before == nil { record(.archiveFails, .alarm, failure) }
-        if archiving.failure == nil, before != nil {
-            record(.archivesAgain, .notice, "WAL is archived again")
-        }
+        alarms.hurry()
+        // A gap after a backup in the cluster's repository is a problem of its own, until the next backup.
+        let level: EventRecord.Level = document?.backupRecord?.newest == nil ? .alarm : .warning
+        if let missing = round.missing { record(.archiveGap, level, missing) }
     }
 
     mutating func recordLostHold() {

@@ -58,7 +58,6 @@ extension Node {
         return .refused("the repository's settings may take at most \(BackupPolicy.mostBytes) bytes")
     }
 
-    /// An alarm is raised when a trouble begins. Its text may change while it lasts.
     private mutating func recordChange(_ change: BackupChange, from document: ClusterDocument) {
         switch change {
         case .policy(nil): record(.backup, .notice, "backups are turned off (asked by command)")
@@ -75,20 +74,9 @@ extension Node {
             }
             let foreign = found.foreignTimelines?.filter { $0 > document.maximumTimeline } ?? []
             if !foreign.isEmpty { record(.backup, .warning, place + BackupRecord.text(ofForeign: foreign)) }
-            if let gap = found.gap, before?.gap == nil { record(.archiveGap, .alarm, place + gap) }
-            if let why = found.failure, before?.failure == nil { record(.backupFails, .alarm, place + why) }
-            if let late = found.overdue, before?.overdue == nil { record(.backupOld, .alarm, place + late) }
-            if let damage = found.damage {
-                if before?.damage == nil { record(.backupDamaged, .alarm, place + damage) }
-            } else if before?.damage != nil, let newest = found.newest {
-                record(.backupSoundAgain, .notice, place + "backup \(newest.label) has no damaged pages")
-            }
         case .verified(let test, let location):
             let place = document.backups(.second) == nil ? "" : "\(location): "
-            if let why = test.failure {
-                return record(
-                    .verifyFails, .alarm, place + "the restore test on \(test.member) failed: \(why)")
-            }
+            guard test.failure == nil else { return }
             let target = test.target.map { " and replayed WAL to \($0)" } ?? ""
             record(.backup, .notice, place + "\(test.member) restored backup \(test.backup ?? "")\(target)")
         }

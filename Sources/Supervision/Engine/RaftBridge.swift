@@ -5,6 +5,7 @@ extension Node {
     /// Wraps a Raft message with its beacon, roster or report, and picks the link for its kind.
     mutating func dispatch(_ message: Message<ClusterDocument>, to member: MemberID) -> NodeEffect {
         var envelope = Envelope(cluster: clusterID, body: .consensus(message))
+        envelope.alarmVersion = alarms.openVersion
         switch message {
         case .append:
             envelope.beacon = currentBeacon()

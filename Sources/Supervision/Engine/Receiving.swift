@@ -44,6 +44,8 @@ extension Node {
             guard isMember(sender) else { return }
             if let report = envelope.report { hear(report, from: sender) }
             noteVoice(of: sender, envelope.claim)
+            if let keys = envelope.formerAlarms { alarms.reminded(of: keys, at: now) }
+            if envelope.alarms != nil { compareAlarms(in: envelope, with: sender.member) }
             if let word = envelope.rollCall { take(word, from: sender, on: channel) }
         case .question, .reply, .rolledBack: break
         }
@@ -82,6 +84,7 @@ extension Node {
     /// Takes the beacon, the report and the roster that come with a Raft message.
     private mutating func attend(_ envelope: Envelope, from sender: Sender) {
         if let report = envelope.report { hear(report, from: sender) }
+        compareAlarms(in: envelope, with: sender.member)
         guard var beacon = envelope.beacon, beacon.term >= raft.term else { return }
         if let system = beacon.system, system != document?.systemIdentifier {
             beacon = Beacon(term: beacon.term, sequence: beacon.sequence)
@@ -95,6 +98,7 @@ extension Node {
         rejoin.heard(beacon, whileJoining: isJoiningAtRest)
         noteSlots(beacon)
         archiving.heard(beacon)
+        writeTrail.heard(beacon, within: raft.timings.heartbeat, at: now)
         for line in envelope.roster ?? [] where line.member != me {
             peers.heard(line, at: now)
             if let seen = line.witnessed { witness(seen) }
@@ -102,6 +106,7 @@ extension Node {
     }
 
     private mutating func hear(_ report: MemberReport, from sender: Sender) {
+        remind(sender, whoReports: report)
         peers.heard(HeardReport(member: sender.member, report: report, at: now, nonce: sender.nonce))
     }
 }

@@ -232,9 +232,9 @@ extension Node {
         if let lack = lackOfSourceWAL(at: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
-        return "\(choice.member) is \(lag) bytes behind the last known WAL position, more than "
-            + "maximum_lag_on_failover (\(document.maximumLagOnFailover)): bring back a member that has "
-            + "that WAL; "
+        return "\(choice.member) is \(lag.byteSize) behind the last known WAL position, more than "
+            + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)): bring back a member "
+            + "that has that WAL; "
             + Node.wayOut
     }
 

@@ -70,15 +70,6 @@ extension Rule {
 }
 
 extension Node {
-    mutating func stateWriteFailed(_ error: String?) {
-        guard store.writeFailed(error, at: now) else { return }
-        guard let error else { return record(.stateWritten, .notice, "\(me) can write its state file again") }
-        record(
-            .stateUnwritten, .alarm,
-            "\(me) can't write its state file: \(error). It takes no new term, vote or change "
-                + "until it can; make room, or make the directory writable")
-    }
-
     /// Why the state file can't be written, for `status` and for the choice of a leader.
     var unwrittenReason: String? { store.writeFailure.map { "its state file can't be written: \($0.error)" } }
 
@@ -123,14 +114,5 @@ extension Node {
     var mayOfferSwitchover: Bool {
         isOpen && !switchover.isRunning && raft.canPropose && document?.switchover == nil
             && document?.loan == nil && !isPaused && !isStopping
-    }
-
-    mutating func watchWALSpace(_ report: HealthReport) {
-        guard announcer.changed(.walSpaceLow, isRaised: report.isSpaceScarce) else { return }
-        if report.isSpaceScarce {
-            record(.walSpaceLow, .alarm, "\(me): \(scarcity(report))")
-        } else {
-            record(.walSpaceAgain, .notice, "the WAL disk of \(me) has free space again")
-        }
     }
 }

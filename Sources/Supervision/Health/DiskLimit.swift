@@ -123,25 +123,4 @@ extension Node {
         }
         return survey.isEmpty ? text : "\(text). \(survey)"
     }
-
-    mutating func tellOfDiskSpace() {
-        if announcer.changed(.diskFilling, isRaised: space.survey != nil) {
-            if let diskWarning {
-                record(.diskFilling, .alarm, "\(me): \(diskWarning)")
-            } else {
-                record(.diskSpaceAgain, .notice, "the disks of \(me) have free space again")
-            }
-        }
-        guard let applied = postgres.applied, applied.isPrimary,
-            announcer.changed(.diskReadOnly, isRaised: applied.isReadOnly)
-        else { return }
-        guard applied.isReadOnly else {
-            return record(.diskWritable, .notice, "applications may write again")
-        }
-        let cause = document?.fullDisk.map { ": \($0)" } ?? ""
-        record(
-            .diskReadOnly, .alarm,
-            "applications' writes are refused (disk_read_only_at)\(cause). Enlarge the disks, or drop data "
-                + "as the role \(applied.credentials.operatorRole)")
-    }
 }

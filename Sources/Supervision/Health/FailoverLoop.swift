@@ -72,7 +72,8 @@ extension Node {
         let isSuccessor = lineage.epoch == raft.term && now - startedAt < Node.probation
         let before = isSuccessor ? faultsBefore(lineage, of: kind) : 0
         health.primaryFailed(PrimaryFault(kind: kind.rawValue, timeline: lineage.timeline, count: before + 1))
-        if let loopAdvice { record(.failoverLoop, .alarm, loopAdvice) }
+        // The next decision may give up the role.
+        if hasMetLoop { watchProblems() }
     }
 
     private func faultsBefore(_ lineage: Lineage, of kind: PrimaryFault.Kind) -> Int {
@@ -85,10 +86,7 @@ extension Node {
 
     private mutating func forgetFault() {
         guard health.primaryFault != nil, isOpen else { return }
-        if hasMetLoop, let last = leadership?.primary.lastFaultAt {
-            guard now - last >= Node.probation else { return }
-            record(.failoverLoopOver, .notice, "Postgres on \(me) works again: failover is back on")
-        }
+        if hasMetLoop, let last = leadership?.primary.lastFaultAt, now - last < Node.probation { return }
         health.primaryRecovered()
         leadership?.primary.faultOver()
     }

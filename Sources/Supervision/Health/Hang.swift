@@ -23,7 +23,7 @@ extension Rule {
 
 extension Node {
     /// The newest health report, unless it is too old to count.
-    private var freshHealth: HealthReport? {
+    var freshHealth: HealthReport? {
         health.report.flatMap { now - $0.takenAt < HealthReport.validity ? $0 : nil }
     }
 
@@ -77,41 +77,16 @@ extension Node {
     /// Whether there is a Postgres of this cluster to be probed.
     public var wantsHealthProbes: Bool { isAlive && foreignSystem == nil }
 
-    /// Records an event when something that the probes find begins or ends.
     mutating func watchHealth() {
         let isUnasked = isAlive && postgres.report?.isStopping == true && jobs.foreground?.order.kind != .stop
         health.observe(isStoppingUnasked: isUnasked, at: now)
         health.observe(isUnresponsive: postgres.state == .unresponsive, at: now)
-        tellHang()
-        guard let report = health.report else { return }
-        if announcer.changed(.misconfigured, isRaised: isAlive && report.advice != nil) {
-            if let advice = report.advice {
-                record(.misconfigured, .alarm, "\(me): \(advice)")
-            } else {
-                record(.configuredAgain, .notice, "Postgres on \(me) accepts its agent's connections again")
-            }
-        }
-        watchWALSpace(report)
     }
 
     /// Whether a stop that the agent did not order has lasted so long that Postgres must be waiting for
     /// clients.
     var isHalfStopped: Bool {
         health.unaskedStopSince.map { now - $0 >= HealthReport.timeout } ?? false
-    }
-
-    private mutating func tellHang() {
-        let hang = hang
-        // A stale health report is no evidence that Postgres has recovered.
-        if hang == nil, isAlive, health.report?.isCalm == false, freshHealth == nil { return }
-        guard announcer.changed(.hung, isRaised: hang != nil) else { return }
-        if let hang {
-            record(.postgresHung, .alarm, "\(me): \(hang)\(holdsPrimacy ? "; \(hangOutcome)" : "")")
-        } else {
-            let end =
-                isAlive ? "Postgres on \(me) works again" : "the hung Postgres on \(me) is no longer running"
-            record(.postgresAnswers, .notice, end)
-        }
     }
 
     private func seconds(_ duration: Duration) -> String { "\(duration.milliseconds / 1000) s" }

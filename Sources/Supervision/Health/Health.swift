@@ -58,13 +58,10 @@ struct Health: Sendable {
     }
 
     /// - Parameter isMissed: the standby should stream from a primary that is there, and does not.
-    /// - Returns: whether `isCutOff` has changed.
-    mutating func observeStream(isMissed: Bool, isStreaming: Bool, at now: Instant) -> Bool {
+    mutating func observeStream(isMissed: Bool, isStreaming: Bool, at now: Instant) {
         streamMissedSince = isMissed ? streamMissedSince ?? now : nil
         // Without a primary the standby cannot tell whether the cause is gone.
-        guard isMissed || isStreaming else { return false }
-        let wasCutOff = isCutOff
+        guard isMissed || isStreaming else { return }
         isCutOff = streamMissedSince.map { now - $0 >= Self.streamTimeout } ?? false
-        return isCutOff != wasCutOff
     }
 }

@@ -44,21 +44,7 @@ extension Node {
             + "`matriarch config reset \(names)`"
     }
 
-    /// Raises one alarm for each of these failures.
-    mutating func watchFailures() {
-        watchStart()
-        let isStuck = jobs.failureCount(of: .configure) >= Node.startAttempts
-        let failure = postgresFailure ?? failedPromotion ?? (isStuck ? openingObstacle : nil)
-        if announcer.changed(.postgresFails, isRaised: failure != nil), let failure {
-            record(.postgresFails, .alarm, "\(me): \(failure)")
-        }
-        let refusal = settingsRefusal
-        if announcer.changed(.settingsRefused, isRaised: refusal != nil), let refusal {
-            record(.settingsRefused, .alarm, "\(me): \(refusal)")
-        }
-    }
-
-    private mutating func watchStart() {
+    mutating func watchStart() {
         switch postgres.state {
         case .standby, .primary, .absent: health.startEnded()
         case .stopped:

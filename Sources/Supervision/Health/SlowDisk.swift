@@ -19,25 +19,16 @@ extension Node {
         return disks.filter { $0.theirs <= judged / Node.slowDiskRatio }.min { $0.theirs < $1.theirs }
     }
 
-    public var slowDiskFinding: Finding? {
+    var slowDisk: Problem? {
         guard let since = health.slowDiskSince, now - since >= Node.slowDiskDelay, let disk = fasterDisk
         else {
             return nil
         }
-        return Finding(
-            .alarm, "disk",
+        return .alarm(
+            .diskSlow, of: me.name,
             "a write to the WAL disk takes \(disk.own) ms on \(me), and \(disk.theirs) ms on \(disk.member)",
             remedy: "matriarch switchover --to \(disk.member)")
     }
 
-    mutating func watchDiskSpeed() {
-        health.observe(isDiskSlow: fasterDisk != nil, at: now)
-        let finding = slowDiskFinding
-        guard announcer.changed(.diskSlow, isRaised: finding != nil) else { return }
-        guard let finding else {
-            return record(
-                .diskSlowOver, .notice, "a switchover from \(me) would no longer bring a faster disk")
-        }
-        record(.diskSlow, .alarm, "\(finding.text): `\(finding.remedy ?? "")`")
-    }
+    mutating func watchDiskSpeed() { health.observe(isDiskSlow: fasterDisk != nil, at: now) }
 }

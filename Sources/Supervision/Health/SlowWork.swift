@@ -27,13 +27,10 @@ extension Node {
             }
     }
 
-    mutating func watchSlowWork() {
-        let job = slowJobs.first { standsStill($0) }
-        guard announcer.changed(.workStalled, isRaised: job != nil) else { return }
-        guard let job else { return record(.workGoesOn, .notice, "no work stands still on \(me) any more") }
-        record(
-            .workStalled, .alarm,
-            "\(me) is \(job.order.kind.activity), and has shown no progress for \(Node.standstill.roughly)"
-                + (job.progress.map { ": \($0)" } ?? ""))
+    func stalledWork() -> String? {
+        slowJobs.first { standsStill($0) }.map { job in
+            "it is \(job.order.kind.activity), and has shown no progress for \(Node.standstill.roughly)"
+                + (job.progress.map { ": \($0)" } ?? "")
+        }
     }
 }

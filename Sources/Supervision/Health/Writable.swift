@@ -46,21 +46,20 @@ extension Node {
             + "synchronous standbys do not acknowledge"
     }
 
-    mutating func watchWrites() {
-        guard isOpen, let opened = leadership?.primary.openedAt else {
-            if isResuming { return }
-            let goesOn = suspendedUntil != nil || writesSinceBefore
-            return goesOn ? health.writes.primaryInterrupted() : health.writes.primaryClosed()
-        }
-        if isWritable {
-            guard health.writes.isAlarmed else { return }
-            health.writes.alarmCleared()
-            record(.writesAgain, .notice, "writes commit again on \(me)")
-        } else if !health.writes.isAlarmed, clientBar == nil,
-            now - (health.writes.passed ?? opened) > WriteCheck.validity
-        {
-            health.writes.alarmRaised()
-            record(.writesStuck, .alarm, writesStandStill ?? "commits are blocked")
-        }
+    mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteCheck() } }
+
+    var stuckWrites: Problem? {
+        guard let opened = leadership?.primary.openedAt,
+            now - (health.writes.passed ?? opened) > WriteCheck.validity, clientBar == nil,
+            let cause = writesStandStill
+        else { return nil }
+        let problem = Problem.alarm(
+            .writesStuck, of: me.name, "\(me): \(cause)",
+            remedy: health.writes.hasFailed
+                ? "read the server log on \(me)"
+                : "check the disk of \(me), and the synchronous standbys in `matriarch status`")
+        // The primary is the last to go when the whole cluster is shut down.
+        let isPlanned = document?.members.contains { plannedWork(of: $0.id) == .stop } == true
+        return isPlanned ? problem.routine(for: StatusReport.outageDelay) : problem
     }
 }

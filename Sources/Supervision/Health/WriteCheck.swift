@@ -12,18 +12,10 @@ struct WriteCheck: Hashable, Sendable {
     /// Why the newest probe failed; nil when it passed.
     private(set) var failure: String?
     var hasFailed: Bool { failure != nil }
-    /// An alarm has said that commits are blocked.
-    private(set) var isAlarmed = false
 
     /// - Parameter began: nil when the probe failed.
     mutating func probed(began: Instant?, error: String?) {
         failure = began == nil ? error?.bounded ?? "no answer in time" : nil
         if let began { passed = began }
     }
-
-    mutating func alarmRaised() { isAlarmed = true }
-    mutating func alarmCleared() { isAlarmed = false }
-    /// An alarm goes on, and ends when the primary writes again.
-    mutating func primaryInterrupted() { (passed, failure) = (nil, nil) }
-    mutating func primaryClosed() { self = WriteCheck() }
 }

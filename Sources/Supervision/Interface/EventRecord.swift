@@ -24,6 +24,10 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var cause: Cause?
     /// On the same event: the previous primary.
     public var former: MemberID?
+    /// On the same event.
+    public var outage: Outage?
+    /// The alarm that begins with this event, or at a lower level ends with it.
+    public var alarm: Problem.Key?
 
     public enum Cause: String, Hashable, Codable, CaseIterable, Sendable {
         case founded = "founded"

@@ -44,6 +44,10 @@ public struct NodeSettings: Hashable, Sendable {
     public var leastLease: Duration?
     /// What the check `settings` has found.
     public var faults: [ReadinessFault] = []
+    /// Why that check could not be made.
+    public var unproven: String?
+    /// `hook_command`.
+    public var hook: String?
     /// How much later this member replays WAL as a standby.
     public var replayDelay: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.

@@ -3,6 +3,9 @@ public import Consensus
 /// What a member tries in order to know that it is ready (protocol: Readiness).
 public enum ReadinessCheck: String, CaseIterable, Sendable {
     case login, tls, rules, libraries, writes, programs, start, space, proxy, replication, checksums
+    // See `PrimaryDuties`.
+    case archive, slots, subscriptions, hook
+    case secondArchive = "second-archive"
     // The node concludes these from what it knows.
     case postgres, state, agent, role, replay
     /// The agent would start again with its settings, and the machine has the member's address.
@@ -68,14 +71,18 @@ public struct ReadinessPlan: Hashable, Sendable {
     public var isDataValid = false
     /// The other members' `MemberReport.damagedFiles`: a clone may have copied the damage from here.
     public var suspectFiles: [String] = []
+    /// Nil on a member that is never promoted.
+    public var duties: PrimaryDuties?
 }
 
-/// The result of one round of the readiness probe. A check that could not be tried is in neither list.
+/// The result of one round of the readiness probe.
 public struct ReadinessReport: Sendable {
     /// When the round began.
     public var takenAt: Instant
     /// The checks that passed, each with what was tried.
     public var passed: [(check: ReadinessCheck, text: String)] = []
+    /// The checks that could not be made, or only in part, each with the reason.
+    public var unproven: [(check: ReadinessCheck, text: String)] = []
     public var faults: [ReadinessFault] = []
     public var failedSources: [FailedSource] = []
     /// The members whose last replication connection succeeded, in this round or an earlier one.

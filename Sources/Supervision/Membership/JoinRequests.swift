@@ -66,9 +66,7 @@ extension Node {
 
     mutating func takeJoinAnswer(_ answer: JoinAnswer, from sender: Sender) {
         guard myRecord == nil || hasMoved else { return }
-        if let reason = joining.answered(answer, by: sender.member, at: now) {
-            record(.joinRefused, .alarm, "\(sender.member) refuses to admit this node: \(reason)")
-        }
+        joining.answered(answer, by: sender.member, at: now)
         guard let host = answer.leaderAddress, let port = answer.leaderPeerPort else { return }
         if joining.hinted(PeerAddress(member: nil, host: host, port: port)) { connectPeers(document) }
     }

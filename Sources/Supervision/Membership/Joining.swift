@@ -23,16 +23,10 @@ struct Joining: Sendable {
         return true
     }
 
-    /// - Returns: the reason of a refusal that differs from the last.
-    mutating func answered(_ answer: JoinAnswer, by member: MemberID, at now: Instant) -> String? {
+    mutating func answered(_ answer: JoinAnswer, by member: MemberID, at now: Instant) {
         (answeredAt, waitingSince) = (now, waitingSince ?? now)
-        guard let reason = answer.refusal else {
-            // Only the member that refused can lift the refusal, because a non-leader never refuses.
-            if refusal?.by == member { refusal = nil }
-            return nil
-        }
-        defer { refusal = (reason, member) }
-        return refusal?.reason == reason ? nil : reason
+        // Only the member that refused can lift the refusal, because a non-leader never refuses.
+        if answer.refusal != nil || refusal?.by == member { refusal = answer.refusal.map { ($0, member) } }
     }
 
     /// - Returns: whether the address is new.

@@ -40,6 +40,11 @@ public struct Envelope: Hashable, Codable, Sendable {
     public var life: StateSequence?
     public var rollCall: RollCallWord?
     public var claim: AddressClaim?
+    /// See `Node.compareAlarms`.
+    var alarms: SharedAlarms?
+    var alarmVersion: Version?
+    /// See `Node.remind`.
+    var formerAlarms: [Problem.Key]?
 
     public init(cluster: String?, body: Body) {
         self.cluster = cluster
@@ -59,6 +64,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var drainMilliseconds: Int64?
     /// Writes were seen to complete (for `status` only).
     public var writable: Bool
+    /// For how long the open primary's commits have stood still; nil while they complete.
+    var stalledMilliseconds: Int64?
     /// The timeline of the primary's last checkpoint. A rewind needs one on the primary's own timeline.
     public var checkpointTimeline: Timeline?
     /// The primary's slots and configuration are in place, whether or not clients may connect; nil from an

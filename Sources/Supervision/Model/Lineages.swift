@@ -25,7 +25,7 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     }
 
     public var description: String {
-        "its WAL diverged from the cluster's history at \(fork) and ends at \(end)"
+        "its WAL goes on to \(end), past the cluster's change of timeline at \(fork)"
     }
 }
 

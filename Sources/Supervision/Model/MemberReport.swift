@@ -22,6 +22,18 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var serving: Bool
     /// Which of `Checks.Name` do not pass; nil when all do.
     public var failingChecks: [String]?
+    /// What each of those has found.
+    var failingLines: [String: String]?
+    /// See `Node.localProblems`; nil when there are none.
+    var problems: [Problem]?
+    /// The alarms about itself that the member has raised and not ended; nil when there are none.
+    var raised: [Problem.Key]?
+    /// A `PlannedWork`, as text: a later release may know more.
+    var plannedWork: String?
+    /// While no primary is open: how long ago this member last saw writes work.
+    var unwrittenMilliseconds: Int64?
+    /// Whether this member reaches each service that all share, by the name of the check.
+    var sharedServices: [String: Bool]?
     /// The replay lag, as the primary measures it. The leader fills this in.
     public var lagSeconds: Double?
     /// Why this member could not lead now; nil when it could.
@@ -89,6 +101,12 @@ public struct MemberReport: Hashable, Codable, Sendable {
     mutating func keepPositions(of system: UInt64?) {
         guard let system, system != systemIdentifier else { return }
         (position, replayed, endInFiles, archivedUpTo, streaming) = (nil, nil, nil, nil, false)
+    }
+
+    /// About the size of `problems` and `failingLines` in a message.
+    var problemBytes: Int {
+        (problems ?? []).reduce(0) { $0 + $1.cause.utf8.count + $1.remedy.utf8.count + 128 }
+            + (failingChecks ?? []).reduce(0) { $0 + (failingLines?[$1]?.utf8.count ?? 0) }
     }
 
     /// Bytes of WAL that the member has received and must replay before it can take writes.

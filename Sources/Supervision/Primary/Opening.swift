@@ -8,7 +8,11 @@ extension Node {
         else { return }
         self.leadership?.primary.opened(at: now)
         postgres.opened()
-        emit(.record(failoverRecord(leadership)))
+        var opening = failoverRecord(leadership)
+        opening.outage = outage(before: opening)
+        emit(.record(opening))
+        recordFailover(opening)
+        alarms.primaryOpened()
         // The primary opens anyway: if it is alone, or all members run that release, no other could lead.
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
             record(.unpromotable, .warning, "\(me) leads, and could not take over again: \(why)")
@@ -50,7 +54,9 @@ extension Node {
             .open, .notice, "\(me) takes writes as primary of term \(raft.term), timeline \(timeline)")
         event.phases = phases
         event.cause = cause(of: leadership)
-        if view.lineage?.epoch == raft.term, event.cause != .founded { event.former = formerPrimary }
+        if view.lineage?.epoch == raft.term, leadership.primary.diedAt == nil, event.cause != .founded {
+            event.former = formerPrimary
+        }
         return event
     }
 

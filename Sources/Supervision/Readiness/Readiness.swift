@@ -36,16 +36,15 @@ struct Readiness: Sendable {
     private(set) var changedAt: Instant?
     /// When Postgres last ended or was woken.
     private var interruptedAt: Instant?
-    private var faultySince: Instant?
     private var repairableSince: Instant?
     private var lastRepair: (at: Instant, wait: Duration)?
-    /// What the alarms have named: failing checks, and each finding of damage.
-    private(set) var alarmed: [String] = []
 
     var grade: Grade { Grade(verdict) }
 
     /// Whether a restart would repair something, and Postgres would come back from it.
-    var isRepairable: Bool {
+    var isRepairable: Bool { Self.isRepairable(verdict) }
+
+    static func isRepairable(_ verdict: [ReadinessFault]) -> Bool {
         verdict.contains { $0.restartRepairs == true } && !verdict.contains { $0.isOf(.start) }
     }
 
@@ -56,10 +55,6 @@ struct Readiness: Sendable {
 
     func isProven(at now: Instant) -> Bool {
         report.map { now - $0.takenAt < ReadinessReport.validity } ?? false
-    }
-
-    func hasBeenFaulty(for length: Duration, at now: Instant) -> Bool {
-        faultySince.map { now - $0 >= length } ?? false
     }
 
     /// Whether a restart, or for a primary a switchover, is due.
@@ -86,7 +81,6 @@ struct Readiness: Sendable {
 
     mutating func judged(_ faults: [ReadinessFault], at now: Instant) {
         verdict = faults
-        faultySince = faults.isEmpty ? nil : faultySince ?? now
         repairableSince = isRepairable || refusal != nil ? repairableSince ?? now : nil
     }
 
@@ -94,6 +88,4 @@ struct Readiness: Sendable {
         let before = lastRepair.flatMap { now - $0.at < Self.calmTime ? $0.wait : nil }
         lastRepair = (now, before.map { min($0 * 2, Self.backoff.upperBound) } ?? Self.backoff.lowerBound)
     }
-
-    mutating func alarmRaised(for checks: [String]) { alarmed = checks }
 }

@@ -24,7 +24,8 @@ extension Node {
             own: upstream(mine), sources: document.members.filter(isTriedAsSource).map(upstream),
             access: document.security?.access, triesProxy: triesProxy, changedAt: readiness.changedAt,
             isDataValid: store.data.state == .valid,
-            suspectFiles: peers.reports.flatMap { $0.member == me ? [] : $0.report.damagedFiles ?? [] })
+            suspectFiles: peers.reports.flatMap { $0.member == me ? [] : $0.report.damagedFiles ?? [] },
+            duties: document.carriesSlots(mine) || isOpen ? duties(document) : nil)
     }
 
     /// Whether the member may become primary, and nothing is known that would make it refuse a standby.
@@ -59,7 +60,7 @@ extension Node {
     /// Called once in each step, before the rules.
     mutating func judgeReadiness() {
         guard let found = readiness.found else { return readiness.judged(settings.faults, at: now) }
-        let own = found.filter { !$0.isOf(.proxy) || triesProxy }
+        let own = found.filter { (!$0.isOf(.proxy) || triesProxy) && !isEverybodys($0) }
         readiness.judged(own + replicationFaults + knownFaults + settings.faults, at: now)
     }
 
@@ -107,6 +108,7 @@ extension Node {
     func tellReadiness(_ report: inout MemberReport) {
         report.isProven = view.isWitness || readiness.isProven(at: now)
         if !readiness.verdict.isEmpty { report.notReady = readiness.verdict }
+        report.sharedServices = readiness.report?.sharedServices
         if asksToRestart { report.asksToRestart = true }
         let damaged = (readiness.report?.damagedFiles ?? []) + rejoin.damagedFiles(at: now)
         if !damaged.isEmpty { report.damagedFiles = damaged }
@@ -143,28 +145,5 @@ extension Node {
         let faults = primary == me ? readiness.verdict : report(of: primary)?.report.notReady
         return !failed.contains { $0.member == primary }
             && faults?.contains { $0.isOf(.tls) && $0.barsClients == true } != true
-    }
-
-    /// Raises an alarm for each check that begins to fail, once that has lasted. A fault that the agent is
-    /// about to repair, and that keeps no client out, is routine for longer.
-    mutating func watchReadiness() {
-        guard readiness.isProven(at: now) || view.isWitness else { return }
-        // Those of other probes have their own alarms.
-        let faults = readiness.verdict.filter { !$0.isOf(.postgres) && !$0.isOf(.state) }
-        if faults.isEmpty {
-            if readiness.alarmed.isEmpty { return }
-            readiness.alarmRaised(for: [])
-            return record(.readyAgain, .notice, "\(me) is ready again")
-        }
-        let delay: Duration =
-            readiness.grade <= .damaged ? .zero : readiness.isRepairable ? .seconds(60) : .seconds(5)
-        guard readiness.hasBeenFaulty(for: delay, at: now) else { return }
-        for fault in faults {
-            // The name of a damaged relation may be found long after the damage, and another may follow.
-            let subject = fault.isOf(.checksums) ? fault.reason : fault.check
-            if readiness.alarmed.contains(subject) { continue }
-            readiness.alarmRaised(for: readiness.alarmed + [subject])
-            record(.notReady, .alarm, "\(me) is not ready: \(fault.reason); \(fault.remedy)")
-        }
     }
 }

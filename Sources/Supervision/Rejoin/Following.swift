@@ -196,23 +196,19 @@ extension Node {
         return position.lsn >= mark.position.lsn
     }
 
-    /// Raises an alarm when this standby follows a live primary and receives nothing. No other member can see
+    /// Notes when this standby follows a live primary and receives nothing. No other member can see
     /// that its password, or the primary's pg_hba, keeps it out.
     mutating func watchStream() {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
             && (freshBeacon?.opened == true || view.followsSource && !isLeader)
             && postgres.report?.streaming == false && !isWorkingOffDelay && !isWorkingOffBacklog
-        guard health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now) else { return }
-        let primary = document?.primary?.member.name ?? "the primary"
-        guard health.isCutOff else {
-            return record(.streamsAgain, .notice, "\(me) receives WAL from \(primary) again")
-        }
-        record(
-            .cutOff, .alarm,
-            "\(me) follows \(primary), which is up, but has received no WAL for "
-                + "\(Health.streamTimeout.milliseconds / 1000) s. `matriarch checks \(me)` has the error"
-        )
+        health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now)
+    }
+
+    var missedStream: String? {
+        guard health.isCutOff, !isLeader, !isWorkingOffDelay else { return nil }
+        return "it follows \(view.primary?.member.name ?? "the primary"), which is up, but receives no WAL"
     }
 
     public var isStreaming: Bool { postgres.report?.streaming ?? false }

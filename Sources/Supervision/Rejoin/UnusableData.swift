@@ -18,13 +18,6 @@ extension Rule {
 }
 
 extension Node {
-    /// Raises one alarm for a data problem that no rule can fix, so that it shows outside `status` too.
-    mutating func alarmOnUnusableData() {
-        let failure = foreignSystem ?? postgres.report?.unusable
-        guard announcer.changed(dataError: failure) else { return }
-        if let failure { record(.dataUnusable, .alarm, "\(me): \(failure)") }
-    }
-
     var foreignSystem: String? {
         guard let known = document?.systemIdentifier, let mine = postgres.report?.systemIdentifier,
             mine != known, !holdsOtherSystem,

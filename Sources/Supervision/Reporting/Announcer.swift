@@ -17,19 +17,12 @@ struct Announcer: Sendable {
         var position: Position?
         var notReady: [ReadinessFault]
         var isProven: Bool
-    }
-
-    /// Conditions for which one event says that they began, and for some another that they ended.
-    enum Alarm {
-        case hung, misconfigured, walSpaceLow, postgresFails, settingsRefused, diskFilling, diskReadOnly
-        case sourceFails, workStalled, diskSlow
+        var raised: [Problem.Key]?
     }
 
     private var route: Route?
     private var news: News?
-    private var dataError: String?
     private var promotionObstacle: String?
-    private var raisedAlarms: Set<Alarm> = []
     private var beacon: (content: Beacon, madeAt: Instant)?
     /// On the leader: when each member is sent the roster next.
     private var rosterDue: [MemberID: Instant] = [:]
@@ -40,12 +33,8 @@ struct Announcer: Sendable {
 
     mutating func changed(route new: Route) -> Bool { Self.replace(&route, by: new) }
     mutating func changed(news new: News) -> Bool { Self.replace(&news, by: new) }
-    mutating func changed(dataError new: String?) -> Bool { Self.replace(&dataError, by: new) }
     mutating func changed(promotionObstacle new: String?) -> Bool {
         Self.replace(&promotionObstacle, by: new)
-    }
-    mutating func changed(_ alarm: Alarm, isRaised: Bool) -> Bool {
-        isRaised ? raisedAlarms.insert(alarm).inserted : raisedAlarms.remove(alarm) != nil
     }
 
     private static func replace<Value: Equatable>(_ known: inout Value, by new: Value) -> Bool {

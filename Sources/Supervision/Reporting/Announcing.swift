@@ -8,17 +8,14 @@ extension Node {
         noteFollowing()
         watchWrites()
         watchHealth()
-        watchReadiness()
-        tellOfDiskSpace()
         watchDiskSpeed()
         watchStream()
-        watchSlowWork()
         rejoin.observe(store.data.state)
-        alarmOnUnusableData()
-        watchFailures()
+        watchStart()
         tellDurability()
         warnOfUnpromotable()
         tellKeptDead()
+        watchProblems()
         tellNews()
         if let route = currentRoute(), announcer.changed(route: route) {
             emit(.route(route))
@@ -33,7 +30,7 @@ extension Node {
             unfit: unfitToTakeOver?.text, leader: leader,
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
             position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
-            notReady: readiness.verdict, isProven: readiness.isProven(at: now))
+            notReady: readiness.verdict, isProven: readiness.isProven(at: now), raised: alarms.ownKeys)
         guard announcer.changed(news: news) else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.report = ownReport()
@@ -62,6 +59,7 @@ extension Node {
         (beacon.opened, beacon.system) = (isOpen, systemToTell)
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable
+        if isOpen { beacon.stalledMilliseconds = writesStalledAt.map { (now - $0).milliseconds } }
         beacon.final = switchover.finalOnRelease
         if switchover.closing?.term == raft.term { beacon.closing = switchover.closing?.times }
         if switchover.finalOnRelease != nil { beacon.slots = finalSlots }
@@ -80,10 +78,16 @@ extension Node {
         return announcer.roster
     }
 
+    /// The texts of the other members' problems may take so much of a heartbeat.
+    private static let problemBytes = 24 << 10
+
     private func roster() -> [RosterLine] {
+        var room = Node.problemBytes
         var lines = peers.reports.filter { $0.member != me }.map { heard in
             var report = heard.report
             report.lagSeconds = measuredLag(of: heard.member)
+            room -= report.problemBytes
+            if room < 0 { (report.problems, report.failingLines, report.raised) = (nil, nil, nil) }
             var line = RosterLine(
                 member: heard.member, report: report, ageMilliseconds: max(0, (now - heard.at).milliseconds))
             line.witnessed = rollback.seen.first { $0.member == heard.member }

@@ -25,6 +25,8 @@ public struct CheckSample: Hashable, Sendable {
     public var postgres: [CheckLine]
     /// The disk capacity; on a primary only.
     public var capacity: CheckLine?
+    /// On a primary only.
+    public var horizon: VacuumHorizon?
 
     /// How long a sample is valid. Samples come at least every half minute.
     public static let validity = Duration.seconds(60)
@@ -64,12 +66,16 @@ public struct Checks: Hashable, Sendable {
     public init() {}
 
     /// The names of the failing checks.
-    public func failing(at now: Instant) -> [String] {
-        let isPassing: [(Name, Bool)] = [
-            (.pg, postgres(at: now).allSatisfy(\.isPassing)),
-            (.vm, machine(at: now).allSatisfy(\.isPassing)), (.role, role(at: now).isPassing),
+    public func failing(at now: Instant) -> [String] { failures(at: now).map(\.check) }
+
+    /// The failing checks, each with its first failing line.
+    func failures(at now: Instant) -> [(check: String, text: String)] {
+        let all: [(Name, [CheckLine])] = [
+            (.pg, postgres(at: now)), (.vm, machine(at: now)), (.role, [role(at: now)]),
         ]
-        return isPassing.filter { !$0.1 }.map(\.0.rawValue)
+        return all.compactMap { check, lines in
+            lines.first { !$0.isPassing }.map { (check.rawValue, "\($0.name): \($0.text)".bounded) }
+        }
     }
 
     public func isWritable(at now: Instant) -> Bool { writableUntil.map { now < $0 } ?? false }

@@ -10,6 +10,7 @@ extension Node {
             members: [], losses: [])
         told.summary = summary(status)
         told.blockages = status.blockages ?? []
+        told.alarms = status.problems?.filter { $0.severity == .alarm }
         guard let document else { return told }
         told.members = document.members.map { candidate($0, document) }
         if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
@@ -80,7 +81,7 @@ extension Node {
         if report?.streaming == true { merits.append("streams") }
         if let theirs = report?.replayed ?? report?.position?.lsn, let newest = peers.lastPrimary {
             let lag = theirs.behind(newest.lsn)
-            merits.append(lag == 0 ? "has no lag" : "is \(lag) bytes behind")
+            merits.append(lag == 0 ? "has no lag" : "is \(lag.byteSize) behind")
         }
         if hasMuchToReplay(member.id) {
             merits.append("needs about \(replayTime(of: member.id).roughly) to replay its WAL")
@@ -96,12 +97,16 @@ extension Node {
             if let bar = readinessFault(of: MemberID(primary)), bar.barsClients == true {
                 return [.init(reason: "\(primary) lets no client in: \(bar.reason)", remedy: bar.remedy)]
             }
-            let isMe = primary == me.name
-            let told = isMe ? status.reason : report(of: MemberID(primary))?.report.reason
+            let line = status.members.first { $0.name == primary }
+            let cause = line?.found.folded().first { root in
+                [root].unfolded.contains { $0.isOf(.writesStuck) }
+            }
+            let told = primary == me.name ? status.reason : line?.reason
             return [
                 .init(
-                    reason: told ?? "\(primary) has not committed a write lately",
-                    remedy: remedy(forUnwritable: primary, reason: told, document))
+                    reason: cause?.text ?? told ?? "\(primary) has not committed a write lately",
+                    remedy: missingMajority(document)?.remedy ?? cause?.remedy
+                        ?? "if this lasts, run `matriarch explain` on \(primary)")
             ]
         }
         if let blockage = relocationBlockage ?? missingMajority(document) { return [blockage] }
@@ -132,17 +137,6 @@ extension Node {
                 reason: "\(member.name): \(member.reason ?? "it has failed")",
                 remedy: "fix that on \(member.name); its agent then continues by itself")
         }
-    }
-
-    private func remedy(forUnwritable primary: String, reason: String?, _ document: ClusterDocument)
-        -> String?
-    {
-        if let silence = missingMajority(document) { return silence.remedy }
-        // A member's report gives no reason for commits that merely wait.
-        let isWaiting = reason == nil || (reason == writesStandStill && !health.writes.hasFailed)
-        return isWaiting
-            ? "check the disk of \(primary), and the synchronous standbys in `matriarch status`"
-            : "read the server log on \(primary), and run `matriarch doctor` there"
     }
 
     private func missingMajority(_ document: ClusterDocument) -> Explanation.Blockage? {

@@ -78,9 +78,11 @@ public struct Explanation: Hashable, Codable, Sendable {
     public var losses: [Loss]
     /// Nil from an agent before release 0.4.
     public var zoneLosses: [ZoneLoss]?
+    /// The alarms among `StatusReport.problems`.
+    public var alarms: [Problem]?
 
     enum CodingKeys: String, CodingKey {
-        case cluster, node, term, primary, writable, summary, reasons, members
+        case cluster, node, term, primary, writable, summary, reasons, members, alarms
         case blockages = "blocked_by"
         case losses = "next_losses"
         case zoneLosses = "zone_losses"
@@ -90,6 +92,7 @@ public struct Explanation: Hashable, Codable, Sendable {
     public func about(_ member: String) -> Explanation {
         var part = self
         part.members = members.filter { $0.name == member }
+        part.alarms = alarms?.filter { $0.member == member }
         part.losses = losses.filter { $0.lost.contains(member) }
         part.zoneLosses = zoneLosses?.filter { $0.lost.contains(member) }
         for index in part.losses.indices { part.losses[index].lost = [member] }
@@ -112,6 +115,7 @@ extension Explanation {
         try keys.encode(members, forKey: .members)
         try keys.encode(losses, forKey: .losses)
         try keys.encode(zoneLosses ?? [], forKey: .zoneLosses)
+        try keys.encodeIfPresent(alarms, forKey: .alarms)
     }
 }
 

@@ -7,6 +7,8 @@ public struct MemberCheck: Hashable, Codable, Sendable {
     public var group: String
     public var name: String
     public var isPassing: Bool
+    /// False for a check that could not be made: it neither passes nor fails.
+    public var isProven: Bool?
     /// What was found, or why the check fails.
     public var text: String
     public var remedy: String?
@@ -15,11 +17,14 @@ public struct MemberCheck: Hashable, Codable, Sendable {
 
     public static let readiness = "readiness"
 
+    public var isFailing: Bool { !isPassing && isProven != false }
+
     private enum CodingKeys: String, CodingKey {
         case node
         case group
         case name
         case isPassing = "passing"
+        case isProven = "proven"
         case text
         case remedy
         case ageMilliseconds = "age_ms"
@@ -57,14 +62,25 @@ extension Node {
     private var readinessList: [MemberCheck] {
         var faults = ownReport().readinessFaults(of: me)
         faults += failedSources.map { Node.fault($0, from: me) }.filter { !faults.contains($0) }
-        let passed = (readiness.report?.passed ?? []).filter { line in
-            !faults.contains { $0.isOf(line.check) }
+        var passed = readiness.report?.passed.map { ($0.check.rawValue, $0.text) } ?? []
+        var unproven = readiness.report?.unproven.map { ($0.check.rawValue, $0.text) } ?? []
+        if !readiness.isProven(at: now) {
+            (unproven, passed) = (unproven + passed.map { ($0.0, "the last result is too old") }, [])
         }
-        return passed.map {
-            MemberCheck(
-                node: me.name, group: MemberCheck.readiness, name: $0.check.rawValue, isPassing: true,
-                text: $0.text)
-        } + faults.map { MemberCheck(node: me.name, $0) }
+        unproven += (readiness.found ?? []).filter(isEverybodys).map {
+            ($0.check, "no other member does better: \($0.reason)")
+        }
+        if let why = settings.unproven { unproven.append((ReadinessCheck.settings.rawValue, why)) }
+        func listed(_ lines: [(String, String)], isProven: Bool) -> [MemberCheck] {
+            lines.filter { line in !faults.contains { $0.check == line.0 } }.map { name, text in
+                var check = MemberCheck(
+                    node: me.name, group: MemberCheck.readiness, name: name, isPassing: isProven, text: text)
+                if !isProven { check.isProven = false }
+                return check
+            }
+        }
+        return listed(passed, isProven: true) + listed(unproven, isProven: false)
+            + faults.map { MemberCheck(node: me.name, $0) }
     }
 
     private func aged(_ list: [MemberCheck], since: Instant?, at now: Instant) -> [MemberCheck] {
@@ -93,14 +109,5 @@ extension MemberReport {
             faults.append(ReadinessFault(.pending, reason, remedy: "`matriarch checks \(member) --now`"))
         }
         return faults
-    }
-}
-
-extension StatusReport.Line {
-    /// The faults that say more than the member's state and reason do.
-    public var failedChecks: [ReadinessFault] {
-        notReady.filter { fault in
-            ![.agent, .role, .pending].contains(where: fault.isOf) && fault.reason != reason
-        }
     }
 }

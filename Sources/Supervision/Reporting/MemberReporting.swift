@@ -60,8 +60,13 @@ extension Node {
         report.upgrade = upgradeProgress
         report.keepPositions(of: systemToTell)
         report.serving = isServing
-        let failing = checks.failing(at: now)
-        if !failing.isEmpty { report.failingChecks = failing }
+        let failures = checks.failures(at: now)
+        if !failures.isEmpty {
+            report.failingChecks = failures.map(\.check)
+            report.failingLines = Dictionary(failures.map { ($0.check, $0.text) }) { $1 }
+        }
+        (report.problems, report.plannedWork) = (reportedProblems, plannedWork(of: me)?.rawValue)
+        (report.unwrittenMilliseconds, report.raised) = (unwrittenMilliseconds, alarms.ownKeys)
         return report
     }
 

@@ -3,6 +3,13 @@ public import Consensus
 extension Node {
     /// The cluster as this node sees it. Ages, not wall-clock times: the daemon knows the date.
     public func status(at now: Instant) -> StatusReport {
+        var report = unjudgedStatus(at: now)
+        report.problems = problems(in: report)
+        return report
+    }
+
+    /// Without the list of problems, which is made from it.
+    func unjudgedStatus(at now: Instant) -> StatusReport {
         var report = plainStatus(at: now)
         if !report.writable { report.blockages = blockages(report) }
         return report
@@ -104,7 +111,13 @@ extension Node {
         if line.role == .primary, primary != nil, primary != member.id.name { line.role = .none }
         if !reachable { line.role = .none }
         if member.isProxy { line.role = .proxy }
+        line.plannedWork = plannedWork(of: member.id)
         guard let heard else { return line }
+        line.found = member.id == me ? alarms.reported : heard.report.problems ?? []
+        // What a former primary found of the cluster is outdated.
+        if member.id != heardLeader { line.found.removeAll { $0.isShared } }
+        line.failingLines = heard.report.failingLines ?? [:]
+        line.barsClients = heard.report.notReady?.contains { $0.barsClients == true } ?? false
         line.timeline = heard.report.position?.timeline
         line.lsn = heard.report.position?.lsn
         line.version = heard.report.version

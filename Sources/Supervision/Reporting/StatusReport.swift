@@ -51,8 +51,6 @@ public struct StatusReport: Hashable, Codable, Sendable {
         /// The age of the member's last report; nil when there was none.
         public var ageMilliseconds: Int64?
         public var reason: String?
-        /// For the agent's own use; it is not in the JSON.
-        public var reasonCode: ReasonCode?
         public var createdSeconds: Int64
         /// Settings were changed that come into force with a restart of Postgres only.
         public var pendingRestart = false
@@ -79,6 +77,13 @@ public struct StatusReport: Hashable, Codable, Sendable {
         /// Nil in the status of an agent before release 0.4.
         private var faults: [ReadinessFault]? = []
         private var isReady: Bool? = true
+
+        // For the list of problems; these are not in the JSON.
+        public var reasonCode: ReasonCode?
+        var found: [Problem] = []
+        var failingLines: [String: String] = [:]
+        var plannedWork: PlannedWork?
+        var barsClients = false
 
         enum CodingKeys: String, CodingKey {
             case postgresPort = "postgres_port"
@@ -161,6 +166,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var diskReadOnlyAt: Int?
     /// Nil in a cluster that has had no major upgrade.
     public var upgrade: UpgradeStatus?
+    /// See `problemList`.
+    public var problems: [Problem]?
 
     enum CodingKeys: String, CodingKey {
         case cluster, term, timeline, leader, primary, writable, paused, synchronous, members, node, rule,
@@ -175,7 +182,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         case secondBackup = "second_backup"
         case source = "standby_source"
         case diskReadOnlyAt = "disk_read_only_at"
-        case upgrade
+        case upgrade, problems
     }
 
     public init(cluster: String, node: String) {
@@ -223,6 +230,7 @@ extension StatusReport {
         try keys.encodeIfPresent(diskReadOnlyAt, forKey: .diskReadOnlyAt)
         try keys.encode(upgrade, forKey: .upgrade)
         try keys.encode(source, forKey: .source)
+        try keys.encodeIfPresent(problems, forKey: .problems)
     }
 }
 
@@ -275,7 +283,7 @@ extension StatusReport {
         if let failure = source.failure {
             return "the source \(source.address) can't be followed: \(failure)"
         }
-        let lag = source.lagBytes.map { ", \($0) bytes behind" } ?? ""
+        let lag = source.lagBytes.map { ", \($0.byteSize) behind" } ?? ""
         let verb = source.streaming ? "follows" : "does not stream yet from"
         return "\(leader) \(verb) the source \(source.address)\(lag)"
     }

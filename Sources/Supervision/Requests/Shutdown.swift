@@ -57,6 +57,7 @@ extension Node {
         let waits = stopCandidate == nil && awaitsStopCandidate
         let why = waits ? ", and waits because \(noCandidateReason())" : ""
         if !isRepeated { record(.stopping, .notice, "\(me) was told to stop\(why)") }
+        announceStop()
         return CommandAnswer(verdict: .accepted)
     }
 

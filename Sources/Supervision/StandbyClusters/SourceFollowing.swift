@@ -40,7 +40,7 @@ extension Rule {
 }
 
 extension Node {
-    /// A look is trusted for this long, and a failure raises an alarm after it.
+    /// A look is trusted for this long.
     private static let sourceTimeout = Duration.seconds(15)
 
     var followsSourceAsLeader: Bool { view.followsSource && isLeader }
@@ -147,7 +147,8 @@ extension Node {
             return nil
         }
         return
-            "its timeline \(server.position.timeline) lacks \(fork.behind(reached)) bytes of this cluster's "
+            "its timeline \(server.position.timeline) lacks \(fork.behind(reached).byteSize) of this "
+            + "cluster's "
             + "WAL. `matriarch reinit \(me)` gives those up and clones the source again"
     }
 
@@ -194,11 +195,5 @@ extension Node {
         leadership?.source.looked(.init(view: found, began: begun, ended: now, lagBytes: lag), for: system)
         if outcome.result == .done { leadership?.source.proof.take(found, of: system, at: now) }
         if let sourceBeacon { rejoin.heard(sourceBeacon, whileJoining: isJoiningAtRest) }
-        let failure = sourceFailure
-        leadership?.source.observe(isFailing: failure != nil, at: now)
-        let lasts = leadership?.source.failingSince.map { now - $0 >= Node.sourceTimeout } ?? false
-        guard lasts || failure == nil, announcer.changed(.sourceFails, isRaised: lasts) else { return }
-        guard let sourceWait else { return record(.streamsAgain, .notice, "\(me) follows the source again") }
-        record(.sourceFails, .alarm, sourceWait)
     }
 }

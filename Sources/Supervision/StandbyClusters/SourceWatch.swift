@@ -18,7 +18,6 @@ struct SourceWatch: Sendable {
     /// The last server that had this cluster's data. The gate stays open towards it while none answers.
     private(set) var followed: SourceView.Server?
     var proof = ShutdownCheck()
-    private(set) var failingSince: Instant?
     /// Since when a command waits for a look.
     private var askedAt: Instant?
 
@@ -36,10 +35,6 @@ struct SourceWatch: Sendable {
             return
         }
         followed = server
-    }
-
-    mutating func observe(isFailing: Bool, at now: Instant) {
-        failingSince = isFailing ? failingSince ?? now : nil
     }
 
     /// A view that was taken after an earlier call asked for it; nil while that is under way.

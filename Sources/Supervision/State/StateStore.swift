@@ -35,11 +35,8 @@ struct StateStore: Sendable {
     }
 
     /// - Parameter error: nil when the disk has taken the write after all.
-    /// - Returns: whether the failure has begun or ended with this.
-    mutating func writeFailed(_ error: String?, at now: Instant) -> Bool {
-        let before = writeFailure
-        writeFailure = error.map { ($0, before?.since ?? now) }
-        return (before == nil) != (error == nil)
+    mutating func writeFailed(_ error: String?, at now: Instant) {
+        writeFailure = error.map { ($0, writeFailure?.since ?? now) }
     }
 
     func checkInvariants(term: Term) {

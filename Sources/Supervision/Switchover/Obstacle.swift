@@ -112,8 +112,8 @@ struct Obstacle: Sendable {
         else { return nil }
         let lag = max(theirs.lsn, node.progress(of: member.id)?.flushed ?? .zero).behind(newest.lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
-        return "\(member.id) is \(lag) bytes behind, more than maximum_lag_on_failover "
-            + "(\(document.maximumLagOnFailover))"
+        return "\(member.id) is \(lag.byteSize) behind, more than maximum_lag_on_failover "
+            + "(\(document.maximumLagOnFailover.byteSize))"
     }
 }
 

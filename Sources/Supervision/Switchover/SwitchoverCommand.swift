@@ -108,8 +108,8 @@ extension Node {
         guard let document, let left = replayLag(of: target), left > document.maximumLagOnFailover else {
             return nil
         }
-        return "\(target) has \(left) bytes left to replay, more than maximum_lag_on_failover "
-            + "(\(document.maximumLagOnFailover)): clients could not write meanwhile"
+        return "\(target) has \(left.byteSize) left to replay, more than maximum_lag_on_failover "
+            + "(\(document.maximumLagOnFailover.byteSize)): clients could not write meanwhile"
     }
 
     /// The primary's own view counts too: under load, a report that is a second old is far behind.

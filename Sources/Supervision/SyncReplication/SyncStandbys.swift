@@ -211,17 +211,41 @@ extension Node {
         else { return }
         let names = durability.current.members.filter { $0 != me }.map(\.name).joined(separator: ", ")
         if durability.current.acknowledgements == 0 {
-            let what =
-                document?.leastAcknowledgements == 0
-                ? "commits are not replicated synchronously, and a failover must wait for this member"
-                : "writes wait"
             // The leader that commits a rollback leaves all to the reserve.
             let alone = holdsOtherSystem ? durability.current.members.first ?? me : me
-            record(.durability, .alarm, "no synchronous standby answers \(alone): \(what)")
+            record(.durability, .warning, withoutStandby(alone))
         } else {
             let first = last.mode == durability.mode ? "" : "from now on no acknowledged write is lost: "
             let need = durability.current.acknowledgements
             record(.durability, .notice, "\(first)commits on \(me) wait for \(need) of \(names)")
         }
+    }
+
+    private func withoutStandby(_ primary: MemberID) -> String {
+        "no synchronous standby answers \(primary): "
+            + (document?.leastAcknowledgements == 0
+                ? "commits are not replicated synchronously, and a failover must wait for this member"
+                : "writes wait")
+    }
+
+    /// The primary of a quorum mode has no synchronous standby.
+    var durabilityProblem: Problem? {
+        guard holdsPrimacy, let document, document.durability.isQuorum, document.source == nil,
+            document.durability.current.acknowledgements == 0
+        else { return nil }
+        let others = document.members.filter {
+            $0.id != me && document.carriesSlots($0) && !$0.tags.contains("nosync")
+        }.map(\.id)
+        var problem = Problem.alarm(
+            .durability, withoutStandby(me), remedy: "bring a standby back, and keep \(me) running until then"
+        )
+        problem.absentees = others.map(\.name)
+        let isPlanned = others.allSatisfy { member in
+            plannedWork(of: member) == .stop
+                || isReachable(member) && report(of: member)?.report.isProgressing == true
+        }
+        if isPlanned { return problem.routine(for: nil) }
+        // A standby that is restarted, or that follows a new primary, is back soon.
+        return others.contains(where: isReachable) ? problem.routine(for: .seconds(15)) : problem
     }
 }

@@ -9,6 +9,8 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
 }
 
 extension Node {
+    static let cancellation = "an operator cancelled it"
+
     mutating func judgeUpgrade(_ request: UpgradeRequest, _ document: ClusterDocument) -> CommandAnswer {
         switch request {
         case .begin(let major, let programs, let dryRun):
@@ -92,7 +94,7 @@ extension Node {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         guard upgrade.phase.isUndecided else { return .refused("nothing to cancel: \(upgrade.summary)") }
         guard raft.canPropose else { return .tryAgain("another change of the cluster is under way") }
-        drive(.propose(document.advancingUpgrade(to: .abandoned) { $0.failure = "an operator cancelled it" }))
+        drive(.propose(document.advancingUpgrade(to: .abandoned) { $0.failure = Node.cancellation }))
         return CommandAnswer(verdict: .accepted, lines: [], target: upgrade.member)
     }
 

@@ -136,7 +136,8 @@ extension Node {
         peers.admitPositions(of: system)
         guard upgrading.committed(upgrade, at: now), isLeader else { return }
         let isBad = upgrade.phase == .abandoned || upgrade.phase == .switched && upgrade.failure != nil
-        record(isBad ? .upgradeFails : .upgrade, isBad ? .alarm : .notice, upgrade.summary)
+        let level: EventRecord.Level = isBad && upgrade.failure != Node.cancellation ? .alarm : .notice
+        record(isBad ? .upgradeFails : .upgrade, level, upgrade.summary)
     }
 
     mutating func concludeUpgradeStep(_ plan: UpgradePlan, _ outcome: PostgresOutcome) {

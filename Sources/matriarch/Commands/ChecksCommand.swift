@@ -8,7 +8,7 @@ struct ChecksCommand: Subcommand {
     func run() -> ExitCode {
         conversation.ask(nil, conversation.agentArguments, as: [MemberCheck].self).then { checks in
             succeed(checks, lines: ChecksView(checks: checks, screen: .current).lines)
-            return checks.allSatisfy(\.isPassing) ? .done : .refused
+            return checks.contains(where: \.isFailing) ? .refused : .done
         }
     }
 }

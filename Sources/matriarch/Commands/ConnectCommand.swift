@@ -77,7 +77,7 @@ struct ConnectCommand: Subcommand {
         ]
         let news = "matriarch: connecting as \(configuration.adminRole), which needs no password\n"
         guard let status = conversation.status() else { return nil }
-        if status.primary == status.node, status.writable {
+        if status.primary == status.node {
             guard becomeAgentsUser() else { return .refused }
             Transcript.complain(news)
             return becomePsql(at: place)

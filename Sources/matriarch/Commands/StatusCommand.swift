@@ -31,6 +31,8 @@ struct StatusCommand: Subcommand {
         if let member = report.members.first(where: { $0.name == node }) {
             if invocation.wantsJSON { StandardOutput.write(jsonOf: member) }
             report.members = [member]
+        } else {
+            report.members.removeAll { $0.role == .proxy && !$0.reachable }
         }
         let faults = invocation.has(.check) ? StatusCommand.faults(of: report, proofs) : []
         for fault in faults { warn("\(fault)") }
@@ -58,7 +60,7 @@ struct StatusCommand: Subcommand {
     static func faults(of report: StatusReport, _ proofs: [MemberCheck]? = nil) -> [String] {
         let why = report.blockage.map { ": \($0.reason)" } ?? ""
         return
-            (report.writable || report.followsSource
+            (report.isInService
             ? [] : [report.sourceSummary ?? "the cluster is not writable\(why)"])
             + (report.readOnly.map { ["applications' writes are refused, since \($0)"] } ?? [])
             + report.members.flatMap { member -> [String] in
@@ -70,7 +72,7 @@ struct StatusCommand: Subcommand {
                 let duty = member.role == .replica ? "streaming" : "serving"
                 guard member.serving else { return ["\(member.name) is not \(duty)\(reason)"] }
                 let failing = (proofs ?? member.notReady.map { MemberCheck(node: member.name, $0) }).filter {
-                    $0.node == member.name && $0.group == MemberCheck.readiness && !$0.isPassing
+                    $0.node == member.name && $0.group == MemberCheck.readiness && $0.isFailing
                 }
                 return failing.map { "\(member.name) is not ready: \($0.text)" }
             }

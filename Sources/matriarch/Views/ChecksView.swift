@@ -7,7 +7,9 @@ struct ChecksView {
 
     var lines: [String] {
         let rows = checks.map { check in
-            let result = check.isPassing ? screen.paint("passing", .good) : screen.paint("failing", .bad)
+            let otherwise =
+                check.isFailing ? screen.paint("failing", .bad) : screen.paint("not proven", .warning)
+            let result = check.isPassing ? screen.paint("passing", .good) : otherwise
             return [check.node, check.group, check.name, result, StatusView.age(check.ageMilliseconds), ""]
         }
         let table = TextTable.lines([["NODE", "GROUP", "CHECK", "RESULT", "AGE", "OUTPUT"]] + rows)
@@ -15,6 +17,9 @@ struct ChecksView {
             + zip(table.dropFirst(), checks).flatMap { row, check in
                 screen.hang(check.text, behind: row)
                     + (check.remedy.map { screen.hang($0, behind: "  → ") } ?? [])
-            }
+            } + [""] + screen.hang(Self.legend, behind: "")
     }
+
+    private static let legend =
+        "CHECKS in `matriarch status` counts the groups pg, vm and role. Readiness shows below its table."
 }

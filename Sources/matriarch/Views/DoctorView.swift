@@ -33,15 +33,8 @@ struct DoctorView {
     private var problemCount: Int { findings.count(where: \.needsHands) }
 
     private func describe(_ finding: Finding) -> [String] {
-        let colour: Screen.Colour =
-            switch finding.severity {
-            case .alarm: .bad
-            case .warning: .warning
-            case .note, .ok: .faint
-            }
-        let label = TextTable.padded(screen.paint(finding.severity.rawValue, colour), to: 7)
-        let first = screen.hang("\(finding.node), \(finding.subject): \(finding.text)", behind: label + "  ")
-        guard let remedy = finding.remedy else { return first }
-        return first + screen.hang(remedy, behind: String(repeating: " ", count: 9) + "→ ")
+        let text = "\(finding.node), \(finding.subject): \(finding.text)"
+        return screen.hang(text, behind: screen.label(finding.severity))
+            + (finding.remedy.map { screen.hang($0, behind: ProblemsView.indent + "→ ") } ?? [])
     }
 }

@@ -14,11 +14,7 @@ struct EventsView {
             let first = screen.hang(screen.paint(story.text, .strong), behind: heading(story.opening))
             guard !story.opening.phases.isEmpty else { return first }
             let indent = String(repeating: " ", count: heading(story.opening).count)
-            // No writes were lost at a bootstrap, and a primary that returned may have accepted writes all
-            // along.
-            let isLoss = ![.founded, .returned].contains(story.opening.cause)
-            let what = isLoss ? "without writes" : "in all"
-            let total = "\(EventsView.length(story.milliseconds)) \(what)"
+            let total = story.downtime ?? "\(Story.length(story.milliseconds)) in all"
             return first
                 + screen.hang(total + phases(story.opening, opening: ": ", closing: ""), behind: indent)
         }
@@ -30,7 +26,7 @@ struct EventsView {
 
     private func phases(_ event: LoggedEvent, opening: String, closing: String) -> String {
         if event.phases.isEmpty { return "" }
-        let phases = event.phases.map { "\($0.name) \(EventsView.length($0.milliseconds))" }
+        let phases = event.phases.map { "\($0.name) \(Story.length($0.milliseconds))" }
         return opening + phases.joined(separator: ", ") + closing
     }
 
@@ -40,10 +36,5 @@ struct EventsView {
         case "warning": screen.paint(text, .warning)
         default: text
         }
-    }
-
-    private static func length(_ milliseconds: Double) -> String {
-        let whole = Int(milliseconds.rounded())
-        return whole < 10_000 ? "\(whole) ms" : "\(whole / 1000) s"
     }
 }

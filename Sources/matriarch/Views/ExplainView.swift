@@ -9,6 +9,10 @@ struct ExplainView {
 
     var text: String {
         var lines = isAboutOne ? [] : primary + [""]
+        let alarms = (told.alarms ?? []).filter { alarm in
+            isAboutOne || !told.blockages.contains { alarm.text.contains($0.reason) }
+        }
+        if !alarms.isEmpty { lines += ProblemsView(problems: alarms, screen: screen).lines + [""] }
         if !told.members.isEmpty {
             if !isAboutOne { lines.append("Members that could be promoted now") }
             lines += rows(told.members.map { ($0.name, verdict($0), isAboutOne ? details($0) : reasons($0)) })

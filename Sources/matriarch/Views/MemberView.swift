@@ -24,7 +24,9 @@ struct MemberView {
             ("matriarchd", member.agentVersion), ("Created", member.created),
             ("Updated", status.updated(member)),
         ]
-        let remarks = status.remarks(member)
+        let remarks = ProblemsView(
+            problems: status.report.problems(about: member.name), screen: status.screen
+        ).lines
         return TextTable.lines(facts.compactMap { name, value in value.map { [name, $0] } })
             + (remarks.isEmpty ? [] : [""] + remarks)
     }

@@ -41,13 +41,8 @@ struct StatusView {
     ]
 
     var lines: [String] {
-        var lines = summary + [""] + table
-        if screen.width != nil,
-            !report.writable && !report.followsSource || !report.members.allSatisfy(isWell)
-        {
-            lines += ["", screen.paint("Why, and what to do: matriarch explain", .faint)]
-        }
-        return lines
+        let problems = ProblemsView(problems: report.problemList, screen: screen).lines
+        return summary + [""] + table + (problems.isEmpty ? [] : [""] + problems)
     }
 
     // MARK: the cluster
@@ -70,17 +65,7 @@ struct StatusView {
         for command in report.scheduled ?? [] {
             lines += screen.hang("\(command.text) at \(command.date)", behind: "Scheduled: ")
         }
-        if let reason = report.reason {
-            lines += screen.hang("\(report.node) waits: \(reason) [\(report.rule)]", behind: "")
-        }
-        return lines + blockages + warnings
-    }
-
-    private var blockages: [String] {
-        (report.blockages ?? []).flatMap { blockage in
-            screen.hang(blockage.reason, behind: "No writes: ")
-                + (blockage.remedy.map { screen.hang($0, behind: "  → ") } ?? [])
-        }
+        return lines + upgrade + backups
     }
 
     private var synchronous: String {
@@ -97,8 +82,6 @@ struct StatusView {
         return screen.paint("PAUSED", .bad) + left + ": no automatic failover"
     }
 
-    private var warnings: [String] { readOnly + upgrade + regionWarnings + tooFewVoters + backups }
-
     private var upgrade: [String] {
         guard let upgrade = report.upgrade else { return [] }
         let isMoving = upgrade.phase.isUndecided || upgrade.phase.holdsClients
@@ -107,32 +90,9 @@ struct StatusView {
         }
     }
 
-    private var readOnly: [String] {
-        guard let disk = report.readOnly else { return [] }
-        let text = "\(disk), so applications' writes are refused until there is room (disk_read_only_at)"
-        return screen.hang(text, behind: screen.paint("Read-only: ", .bad))
-    }
-
     private var backups: [String] {
         (report.backupSummary.map { screen.hang("Backups \($0)", behind: "") } ?? [])
             + (report.archiveSummary.map { screen.hang("Archive: \($0)", behind: "") } ?? [])
-            + report.backupTroubles.flatMap { screen.hang($0.text, behind: screen.paint("Backups: ", .bad)) }
-    }
-
-    private var regionWarnings: [String] {
-        report.wantedRegions.flatMap { region, members in
-            screen.hang(
-                "Set to primary region \(region) on \(members.joined(separator: ", ")), which moves nothing. "
-                    + "Set \(report.primaryRegion ?? "") there, or move the leadership: "
-                    + "`matriarch region move \(region)`", behind: "")
-        }
-    }
-
-    private var tooFewVoters: [String] {
-        let able = report.members.filter(\.voter)
-        guard !report.members.isEmpty, able.count < 3 else { return [] }
-        let why = " \(able.count) voter\(able.count == 1 ? "" : "s") in the primary region, three are needed"
-        return screen.hang(screen.paint("No automatic failover:", .bad) + why, behind: "")
     }
 
     // MARK: the members
@@ -157,7 +117,7 @@ struct StatusView {
             lines += table[next..<next + group.count]
             next += group.count
         }
-        return (isWide ? lines : lines.map(screen.cut)) + rows.flatMap(remarks)
+        return (isWide ? lines : lines.map(screen.cut)) + rows.compactMap(cascade)
     }
 
     private func lines(_ columns: [Column], _ members: [StatusReport.Line]) -> [String] {
@@ -170,41 +130,11 @@ struct StatusView {
         return [report.primaryRegion ?? ""] + others
     }
 
-    func remarks(_ member: StatusReport.Line) -> [String] {
-        var remarks = [member.reason].compactMap(\.self)
-        // An unreachable member fails all checks for lack of a report.
-        if member.reachable { remarks += member.checks.failing.map(StatusView.failure) }
-        if member.role == .replica, member.serving, let upstream = member.upstream,
-            let primary = report.primary,
-            upstream != primary, isWide || member.taggedSource != nil
-        {
-            remarks.append("streams from \(upstream)")
-        }
-        if member.pendingRestart {
-            let verb = member.pendingSettings.count == 1 ? "waits" : "wait"
-            remarks.append(
-                "\(member.pendingSettings.joined(separator: ", ")) \(verb) for "
-                    + "`matriarch restart \(member.name)`")
-        }
-        if !member.unprotectedSlots.isEmpty {
-            let slots = member.unprotectedSlots.joined(separator: ", ")
-            remarks.append("has no copy of the logical slots \(slots) yet")
-        }
-        return remarks.flatMap { screen.hang($0, behind: "  \(member.name): ") }
-            + member.failedChecks.flatMap { fault in
-                screen.hang(fault.reason, behind: "  \(member.name) " + screen.paint("is not ready: ", .bad))
-                    + screen.hang(fault.remedy, behind: "    → ")
-            }
-    }
-
-    private static func failure(of check: String) -> String {
-        let subject =
-            switch Checks.Name(rawValue: check) {
-            case .pg: " (connections, replication, writes)"
-            case .vm: " (disk, load, memory, CPU, I/O)"
-            case .role, nil: ""
-            }
-        return "check \(check) fails\(subject); details: /flycheck/\(check) on its http_port"
+    private func cascade(_ member: StatusReport.Line) -> String? {
+        guard member.role == .replica, member.serving, let upstream = member.upstream,
+            upstream != report.primary ?? upstream, isWide || member.taggedSource != nil
+        else { return nil }
+        return "  \(member.name): streams from \(upstream)"
     }
 
     /// In the words of `sync_state` in `pg_stat_replication`.
@@ -213,12 +143,9 @@ struct StatusView {
         return member.role == .replica ? "async" : "-"
     }
 
-    private func isWell(_ member: StatusReport.Line) -> Bool {
-        member.reachable && member.checks.passing == member.checks.total && member.failedChecks.isEmpty
-    }
-
     func state(_ member: StatusReport.Line) -> String {
-        let colour: Screen.Colour = isWell(member) ? .good : member.reachable ? .warning : .bad
+        let worst = report.problems(about: member.name).map(\.severity).max()
+        let colour: Screen.Colour = worst == .alarm ? .bad : worst == .warning ? .warning : .good
         return screen.paint(member.state.rawValue, colour)
     }
 

@@ -22,7 +22,9 @@ final class ChecksHandler: PeerService {
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         super.init(node: node, loop: loop, peers: peers)
-        peers.serve(PeerRequests.checks) { [unowned self] in own(Depth(rawValue: $0) ?? .known, $1) }
+        peers.serve(PeerRequests.checks) { [unowned self] depth, reply in
+            own(Depth(rawValue: depth) ?? .known) { reply(Self.regrouped($0, as: "unproven")) }
+        }
     }
 
     func take(_ call: ControlCall) {
@@ -41,15 +43,17 @@ final class ChecksHandler: PeerService {
     }
 
     /// What a new round finds on all members, for `doctor`.
-    func findings(_ done: @escaping ([Finding]) -> Void) {
-        collect(from: node.status().members, .round) { checks in
-            // The status already reports a member that is unreachable or not serving.
-            let told: [ReadinessCheck] = [.agent, .role, .pending, .postgres, .state]
-            let failing = checks.filter { check in
-                check.group == MemberCheck.readiness && !check.isPassing
-                    && !told.contains { $0.rawValue == check.name }
-            }
-            done(failing.map { Finding.notReady($0.text, remedy: $0.remedy, node: $0.node) })
+    func tryAll(_ done: @escaping ([MemberCheck]) -> Void) {
+        collect(from: node.status().members, .round, done)
+    }
+
+    /// Release 0.4 takes each readiness check that does not pass for a failure, so between agents those that
+    /// are not proven have another group.
+    private static func regrouped(_ checks: [MemberCheck], as group: String) -> [MemberCheck] {
+        checks.map { check in
+            var check = check
+            if check.isProven == false { check.group = group }
+            return check
         }
     }
 
@@ -61,7 +65,8 @@ final class ChecksHandler: PeerService {
         let timeout = depth == .known ? .seconds(2) : ReadinessWatch.timeout + .seconds(2)
         peers.askAll(asked.map { MemberID($0.name) }, PeerRequests.checks, depth.rawValue, within: timeout) {
             answers in
-            done(members.flatMap { answers[MemberID($0.name)] ?? Self.unasked($0) })
+            let all = members.flatMap { answers[MemberID($0.name)] ?? Self.unasked($0) }
+            done(Self.regrouped(all, as: MemberCheck.readiness))
         }
     }
 
@@ -74,7 +79,7 @@ final class ChecksHandler: PeerService {
         guard let watch else { return done(node.checkList()) }
         watch.prove(thoroughly: depth == .thorough) { [node] isTried in
             let (list, me) = (node.checkList(), node.configuration.nodeName)
-            let isFailing = list.contains { $0.group == MemberCheck.readiness && !$0.isPassing }
+            let isFailing = list.contains { $0.group == MemberCheck.readiness && $0.isFailing }
             let fault = ReadinessFault(
                 .pending,
                 "\(me) could not try its readiness now: Postgres is being changed, or does not answer",

@@ -53,7 +53,7 @@ final class ControlHandler: ControlServerDelegate {
             return call.fail(.refused, StandbySource.refusal)
         }
         switch entry.id {
-        case .status: call.reply(DatedStatus(node.status()))
+        case .status, .alarms: call.reply(DatedStatus(node.status()))
         case .checks: helpers.checks.take(call)
         case .explain: explain(call)
         case .doctor: doctor(call)
@@ -116,14 +116,14 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func doctor(_ call: ControlCall) {
-        var (examined, proven): ([Finding]?, [Finding]?)
-        let conclude = {
-            guard let examined, let proven else { return }
-            let new = proven.filter { !examined.contains($0) }
-            call.reply(examined.filter { new.isEmpty || $0.severity != .ok || $0.subject != "cluster" } + new)
+        var (examined, proven): ([Finding]?, [MemberCheck]?)
+        let conclude = { [node] in
+            if let examined, let proven {
+                call.reply(node.status().findings(beside: examined, checks: proven))
+            }
         }
-        helpers.checks.findings { findings in
-            proven = findings
+        helpers.checks.tryAll { checks in
+            proven = checks
             conclude()
         }
         helpers.inquiries.settings { [weak self] settings in

@@ -41,13 +41,13 @@ final class Doctor {
     /// Examines this node on a worker thread, since disks and Postgres may hang.
     func examineNode(_ done: @escaping ([Finding]) -> Void) {
         let configuration = node.configuration
-        let members = node.document?.members ?? []
         let name = configuration.nodeName
         let lines = node.status().members
-        let own = lines.first { $0.name == name }
-        let checks = own.map { CheckFindings.of(node.checks, member: $0, at: BootClock.now()) } ?? []
+        // The list of problems says why the others have no Postgres to ask.
+        let running = lines.filter { $0.role != .none }.map(\.name)
+        let members = node.document?.members.filter { running.contains($0.id.name) }
         let known =
-            checks + node.findings + LinkFindings(node: node, network: network).findings
+            node.findings + LinkFindings(node: node, network: network).findings
             + ProxyFindings.of(configuration, node.document?.security)
         var (slow, pending): ([Finding]?, [Finding]?) = (nil, settings == nil ? [] : nil)
         let finish = {
@@ -75,21 +75,22 @@ final class Doctor {
         .warning, "doctor", "the checks of this machine timed out: a disk or DNS may hang",
         remedy: "there: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
 
-    private static func slowFindings(_ configuration: Configuration, _ members: [Member]) -> [Finding] {
+    private static func slowFindings(_ configuration: Configuration, _ members: [Member]?) -> [Finding] {
         let unreadable = AgentUser(of: configuration).findings
         var findings =
             MachineFacts(of: configuration).findings + OldLibraries(configuration: configuration).findings
         findings += unreadable.isEmpty ? readinessFindings(configuration) : unreadable
         // Without a cluster there is no Postgres to ask.
-        guard configuration.nodeKind == .data, !members.isEmpty else { return findings }
+        guard configuration.nodeKind == .data, let members else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
         findings += configuration.postgresInstance.tlsFindings
+        findings += postgresPortFindings(members, but: configuration.nodeName)
+        guard members.contains(where: { $0.id.name == configuration.nodeName }) else { return findings }
         let begun = BootClock.now()
         var left: Duration { budget - begun.elapsed }
         findings += configuration.postgresInstance.accessFindings(within: budget / 2)
         findings += configuration.postgresInstance.selfReport(within: left)
-        findings += certificateFindings(configuration.postgresInstance, within: left)
-        return findings + postgresPortFindings(members, but: configuration.nodeName)
+        return findings + certificateFindings(configuration.postgresInstance, within: left)
     }
 
     private static func signed(_ finding: Finding, _ name: String) -> Finding {
@@ -161,7 +162,7 @@ final class Doctor {
 
     /// Collects the findings of all members, and reports those that did not answer.
     func examineCluster(_ done: @escaping ([Finding]) -> Void) {
-        let (status, zones) = (node.status(), node.explanation().zoneFindings)
+        let zones = node.explanation().zoneFindings
         peers.askAll(peers.others, PeerRequests.clock, "") { [self] clocks in
             let drift = Doctor.clockFindings(clocks, beside: node.configuration.nodeName)
             examineNode { [peers] mine in
@@ -172,8 +173,7 @@ final class Doctor {
                             .note, "clock", "its clock was not compared: no answer came in time",
                             node: $0.name)
                     }
-                    let cluster = CheckFindings.cluster(status, beside: mine + others)
-                    done(cluster + zones + drift + untimed + mine + others)
+                    done(zones + drift + untimed + mine + others)
                 }
             }
         }

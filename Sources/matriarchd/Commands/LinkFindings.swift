@@ -57,6 +57,7 @@ struct LinkFindings {
         let others = members.filter { $0.id != node.me }
         let there = Set(network.reachable.map(\.name))
         let here = Set(network.visitors.map(\.name))
+        let absent = node.status().members.filter { !$0.reachable }.map(\.name)
         var findings: [Finding] = []
         for member in others where !there.contains(member.id.name) || !here.contains(member.id.name) {
             let isHere = there.contains(member.id.name)
@@ -64,13 +65,18 @@ struct LinkFindings {
             let goal = isHere ? node.settings.member : member
             let target = PeerTarget(host: goal.address, port: UInt16(clamping: goal.peerPort))
             let failure = isHere ? nil : network.places(of: target).first?.failure
+            switch failure {
+            // The list of problems says as much.
+            case nil, .noAnswer: if absent.contains(member.id.name) { continue }
+            case .noAddress, .refused: break
+            }
             findings.append(
                 Finding(
                     .warning, "ports",
                     "no link between agents \(way)" + (failure.map { ": \($0)" } ?? ""),
                     remedy: remedy(failure, at: target.endpoint)))
         }
-        if findings.isEmpty, !others.isEmpty {
+        if findings.isEmpty, absent.isEmpty, !others.isEmpty {
             findings.append(Finding(.ok, "ports", "links to and from all \(others.count) other agents"))
         }
         return findings

@@ -69,6 +69,7 @@ final class EventJournal {
     private func log(_ event: LoggedEvent) {
         var fields: Log.Fields = [("event", event.kind), ("term", String(event.term))]
         if let rule = event.rule { fields.append(("rule", rule)) }
+        if let alarm = event.alarm { fields.append(("alarm", alarm.description)) }
         for phase in event.phases { fields.append((phase.name + "_ms", tenths(phase.milliseconds))) }
         switch event.level {
         case EventRecord.Level.info.rawValue: Log.info(event.text, fields)

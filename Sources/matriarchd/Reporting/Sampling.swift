@@ -33,7 +33,7 @@ final class Sampling: Sendable {
             instance: configuration.postgresInstance,
             questions: {
                 PostgresStatistics.questions(major: $0).map { .init($0, isCostly: $1) } + [
-                    .init(ReadinessProbe.lastChecksumFailure)
+                    .init(VacuumHorizon.question), .init(ReadinessProbe.lastChecksumFailure),
                 ]
             },
             poller: poller
@@ -47,6 +47,7 @@ final class Sampling: Sendable {
             case .failed(let why): sample.postgres = [CheckLine("connections", why, isPassing: false)]
             case .answers(var answers):
                 lastChecksumFailure.value = answers.removeLast().rows.first?[0]
+                sample.horizon = VacuumHorizon(rows: answers.removeLast().rows)
                 newest = PostgresStatistics(
                     answers.map { ($0.rows, $0.took) }, server: server, after: published.value, at: now)
                 sample.postgres = newest.map { [$0.connections] } ?? []

@@ -120,7 +120,7 @@ final class StatusPublisher {
         case .event(let event): return event
         case .story(let story):
             var event = story.opening
-            event.text = story.text
+            event.text = story.text + (story.downtime.map { "; \($0)" } ?? "")
             return event
         }
     }
@@ -241,6 +241,15 @@ final class StatusPublisher {
                 status.members[index].reason = (since ?? "not heard since this node started") + before
             }
         }
+        func dated(_ problem: Problem) -> Problem {
+            var problem = problem
+            let milliseconds = now.seconds * 1000 + now.nanoseconds / 1_000_000 - problem.ageMilliseconds
+            (problem.since, problem.consequences) = (
+                date(max(0, milliseconds) / 1000), problem.consequences.map(dated)
+            )
+            return problem
+        }
+        status.problems = status.problems?.map(dated)
         return status
     }
 

@@ -29,6 +29,7 @@ final class Agent {
     /// Nil on a node that authenticates by certificates alone.
     private let secrets: SecretKeeper?
     private let hooks: Hooks
+    private let alarmFile: AlarmFile
     let states: StateWriter
     private let directory: StateDirectory
     private var differences: LocalDifferences
@@ -39,8 +40,6 @@ final class Agent {
     private var timer: TimerID?
     private var answers: [RequestID: (CommandAnswer) -> Void] = [:]
     private var nextRequest: RequestID = 1
-    /// The peers whose messages can't be decoded, each with the time of the last alarm.
-    private var misunderstood: [String: Instant] = [:]
     private(set) var exitCode: Int32?
     var onExit: (() -> Void)?
     var onStartOver: (() -> Void)?
@@ -70,6 +69,8 @@ final class Agent {
         self.states = states
         self.directory = directory
         self.hooks = hooks
+        alarmFile = try AlarmFile(directory: directory.path, loop: loop)
+        local.node.inherit(alarmFile.read())
         credentialFiles = CredentialFiles(configuration, loop: loop)
         differences = LocalDifferences(
             configuration, node.settings.credentials,
@@ -83,6 +84,10 @@ final class Agent {
         helpers = try Helpers(
             node: local, loop: loop, network: network, journal: journal, clients: clients,
             writeProbe: writeProbe)
+        connectParts()
+    }
+
+    private func connectParts() {
         proxyLink?.onQuestion = { [unowned handler = helpers.proxyHandler] in handler.ask($0, $1) }
         proxyLink?.hops = HopPlanner(node: local, proxies: helpers.peerProxies) { [local] in
             local.node.linkSecurity
@@ -91,17 +96,18 @@ final class Agent {
         network.revokes = { [unowned self] in local.document?.isRevoked($1, of: MemberID($0)) ?? false }
         certificates?.onRenewal = { [unowned self] in try renew($0) }
         certificates?.onEvent = { [unowned self] in tell(.certificate, $0, $1) }
+        certificates?.onVerdict = { [local] in local.node.observe(.certificate, $0, until: .never) }
         secrets?.onWarning = { [unowned self] in tell(.security, .warning, $0) }
         (helpers.rotation.secrets, helpers.rotation.passwords) = (secrets, credentialFiles)
         local.request = { [unowned self] in request($0, $1) }
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
-        helpers.clock.tell = { [unowned self] in tell($0, $1, $2) }
+        helpers.clock.onVerdict = { [local] in local.node.observe(.clockDiffers, $0, until: .never) }
         helpers.sessionWatch.tell = { [unowned self] in tell($0, $1, $2) }
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
-        secrets?.follow(node.linkSecurity, committed: node.document)
+        secrets?.follow(local.node.linkSecurity, committed: local.document)
         publisher.show(journal.newest)
     }
 
@@ -146,6 +152,7 @@ final class Agent {
         if let document = node.document { credentialFiles.follow(document.credentials) }
         hooks.note(node.roleForOthers, local.configuration, term: node.term)
         reportDifferences(in: node.hard.committed)
+        alarmFile.follow(node)
         if exchange(&lastOpenPrimary, with: node.openPrimary) != node.openPrimary, node.openPrimary != nil {
             loop.after(Agent.takeoverRecordTime) { [weak self] in self?.reportTakeover() }
         }
@@ -170,9 +177,9 @@ final class Agent {
 
     /// From now on the settings on disk are checked with each sample, and for the commands that ask.
     func checkSettings(of asked: AgentArguments) {
-        let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] faults in
+        let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] faults, unproven in
             var settings = local.node.settings
-            settings.faults = faults
+            (settings.faults, settings.unproven) = (faults, unproven)
             local.node.reload(settings)
             feed(.tick)
         }
@@ -256,8 +263,7 @@ final class Agent {
         journal.append(event)
         publisher.show(journal.newest)
         publisher.note(event)
-        guard event.level == .alarm else { return }
-        hooks.call(.alarm(kind: event.kind, text: event.text), local.configuration, term: event.term)
+        hooks.note(event, local.configuration)
     }
 
     private func perform(_ job: JobID, _ order: PostgresOrder) {
@@ -369,26 +375,24 @@ extension Agent: PeerNetworkDelegate {
     func disconnected(_: PeerIdentity, via _: Via) {}
 
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {
+        if reason.callsForAPerson { return complain(.peerRefused, "has no link with \(address): \(reason)") }
         guard let heldBack else { return }
         let more = heldBack > 0 ? " (and \(heldBack) others since the last such line)" : ""
-        tell(
-            .peerRefused, reason.callsForAPerson ? .alarm : .warning,
-            "no link with \(address): \(reason)\(more)")
+        tell(.peerRefused, .warning, "no link with \(address): \(reason)\(more)")
     }
 
-    /// Raises an alarm at most once a minute for each peer, which repeats its message many times a second.
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
-        let now = BootClock.now()
-        if let last = misunderstood[peer.name], now - last < Agent.complaintInterval { return }
-        if misunderstood.count >= network.limits.guests { misunderstood = [:] }
-        misunderstood[peer.name] = now
-        tell(
-            .notUnderstood, .alarm,
-            "\(peer.name), whose matriarchd is \(peer.agentVersion), sent \(error); matriarchd is "
-                + "\(Release.version) here: upgrade the older of the two")
+        complain(
+            .notUnderstood,
+            "runs matriarchd \(Release.version), and \(peer.name), whose matriarchd is "
+                + "\(peer.agentVersion), sent \(error)")
     }
 
-    private static let complaintInterval: Duration = .seconds(60)
+    /// A peer tries again and again, so the alarm ends when it has not failed for a while.
+    private func complain(_ kind: ProblemKind, _ text: String) {
+        let problem = Problem.alarm(kind, "it \(text)", remedy: "upgrade the older of the two")
+        local.node.observe(kind, problem, until: .after(.seconds(30)))
+    }
 
     func tell(_ kind: EventKind, _ level: EventRecord.Level, _ text: String) {
         keep(

@@ -12,6 +12,7 @@ final class CertificateWatch {
     /// Called on the loop with the renewed proof.
     var onRenewal: ((Proof) throws -> Void)?
     var onEvent: ((EventRecord.Level, String) -> Void)?
+    var onVerdict: ((Problem?) -> Void)?
 
     private let loop: EventLoop
     /// Files are read on this thread, because a disk may hang.
@@ -84,11 +85,12 @@ final class CertificateWatch {
         let left = certificate.end - WallClock.now().seconds
         let stage = Self.warnings.count { left < $0 * 86_400 }
         defer { told = stage }
-        guard stage > told else { return }
         let when =
             left < 0 ? "has expired: \(Self.consequence(at: instance))" : "expires in \(left / 86_400) days"
-        onEvent?(
-            stage > 1 ? .alarm : .warning,
-            "this node's certificate \(when); \(certificate.source.remedy)")
+        let remedy = certificate.source.remedy
+        if stage == 1, told == 0 { onEvent?(.warning, "this node's certificate \(when); \(remedy)") }
+        var problem = Problem.alarm(.certificate, "its certificate \(when)", remedy: remedy)
+        problem.stage = String(stage)
+        onVerdict?(stage > 1 ? problem : nil)
     }
 }

@@ -28,7 +28,7 @@ final class ClockWatch {
 
     private let node: any NodeView
     private let peers: PeerQuestions
-    var tell: (EventKind, EventRecord.Level, String) -> Void = { _, _, _ in }
+    var onVerdict: (Problem?) -> Void = { _ in }
 
     private var agreement = ClockAgreement(own: ClockReading.ownOffset)
     /// When the last round ended; nil while one is under way.
@@ -83,15 +83,13 @@ final class ClockWatch {
             case .agreed, .unknown: nil
             case .disputed(let ahead, let other):
                 "is \(abs(ahead)) s \(ahead > 0 ? "ahead of" : "behind") that of \(other), and no majority "
-                    + "agrees with it: as primary it \(held). Set the clocks, and run chrony on each member"
+                    + "agrees with it: as primary it \(held)"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
                     + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes it \(held)"
             }
-        guard exchange(&isAlarmed, with: alarm != nil) != (alarm != nil) else { return }
-        guard let alarm else {
-            return tell(.clockAgrees, .notice, "the clock of \(node.me) is trusted again")
-        }
-        tell(.clockDiffers, .alarm, "the clock of \(node.me) \(alarm)")
+        isAlarmed = alarm != nil
+        let remedy = "set the clocks, and run chrony on each member"
+        onVerdict(alarm.map { .alarm(.clockDiffers, "its clock \($0)", remedy: remedy) })
     }
 }

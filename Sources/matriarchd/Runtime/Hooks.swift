@@ -1,4 +1,5 @@
 import Config
+import Consensus
 import Platform
 import Supervision
 
@@ -13,6 +14,8 @@ final class Hooks {
         case afterPromote
         case role(MemberRole)
         case alarm(kind: String, text: String)
+        /// An alarm of that kind has ended.
+        case resolved(kind: String, text: String)
 
         var arguments: [String] {
             switch self {
@@ -20,6 +23,7 @@ final class Hooks {
             case .afterPromote: ["after-promote"]
             case .role(let role): ["role", role.rawValue]
             case .alarm(let kind, let text): ["alarm", kind, text]
+            case .resolved(let kind, let text): ["resolved", kind, text]
             }
         }
     }
@@ -50,7 +54,8 @@ final class Hooks {
 
     /// Calls the hook, and `then` when it has ended. Without a hook `then` is called at once.
     func call(
-        _ occasion: Occasion, _ configuration: Configuration, term: UInt64, then: @escaping () -> Void = {}
+        _ occasion: Occasion, _ configuration: Configuration, term: UInt64, variables: [String: String] = [:],
+        then: @escaping () -> Void = {}
     ) {
         guard let command = configuration.hookCommand else { return then() }
         let invocation = Call(
@@ -58,12 +63,31 @@ final class Hooks {
             variables: [
                 "MATRIARCH_CLUSTER": configuration.clusterName, "MATRIARCH_NODE": configuration.nodeName,
                 "MATRIARCH_ADDRESS": configuration.nodeAddress, "MATRIARCH_TERM": String(term),
-            ])
-        let worker = if case .alarm = occasion { alarms } else { roles }
+            ].merging(variables) { $1 })
+        let worker =
+            switch occasion {
+            case .alarm, .resolved: alarms
+            case .beforePromote, .afterPromote, .role: roles
+            }
         do { try worker.submit({ Hooks.run(invocation, occasion.arguments) }, then: { _ in then() }) } catch {
             Log.error("hook_command was not called", [("for", occasion.arguments[0]), ("why", "\(error)")])
             then()
         }
+    }
+
+    /// Called with each event.
+    func note(_ event: EventRecord, _ configuration: Configuration) {
+        guard event.level == .alarm || event.alarm != nil else { return }
+        let kind = event.alarm?.kind ?? event.kind
+        let member = event.alarm.map { $0.member ?? "" } ?? event.member.name
+        call(
+            event.level == .alarm
+                ? .alarm(kind: kind, text: event.text) : .resolved(kind: kind, text: event.text),
+            configuration, term: event.term,
+            variables: [
+                "MATRIARCH_MEMBER": member,
+                "MATRIARCH_ALARM": event.alarm?.description ?? "\(kind)/\(member)",
+            ])
     }
 
     /// Called after each step with the role that the node has now; nil while it is not known.

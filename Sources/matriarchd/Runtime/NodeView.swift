@@ -13,7 +13,6 @@ protocol NodeView: AnyObject {
     var openPrimary: MemberID? { get }
     var servedEpoch: Term? { get }
     var life: StateSequence { get }
-    var checks: Checks { get }
     /// What the node itself has for `matriarch doctor`.
     var findings: [Finding] { get }
     var request: NodeRequest { get }
@@ -51,8 +50,7 @@ final class LocalNode: NodeView {
     var openPrimary: MemberID? { node.openPrimary }
     var servedEpoch: Term? { node.servedEpoch }
     var life: StateSequence { node.life }
-    var checks: Checks { node.checks }
-    var findings: [Finding] { [node.leaseFinding, node.slowDiskFinding].compactMap { $0 } }
+    var findings: [Finding] { node.leaseFinding.map { [$0] } ?? [] }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }
     func explanation() -> Explanation { node.explanation(at: BootClock.now()) }
     func checkList() -> [MemberCheck] { node.checkList(at: BootClock.now()) }

@@ -19,7 +19,7 @@ final class SettingsCheck {
     private let node: any NodeView
     private let loop: EventLoop
     private let asked: AgentArguments
-    private let report: ([ReadinessFault]) -> Void
+    private let report: ([ReadinessFault], _ unproven: String?) -> Void
     private let limit = BackgroundJob.Limit(2)
     private var found = Findings()
     private var isRunning = false
@@ -28,7 +28,7 @@ final class SettingsCheck {
 
     init(
         node: any NodeView, loop: EventLoop, asked: AgentArguments,
-        report: @escaping ([ReadinessFault]) -> Void
+        report: @escaping ([ReadinessFault], _ unproven: String?) -> Void
     ) {
         (self.node, self.loop, self.asked, self.report) = (node, loop, asked, report)
     }
@@ -43,9 +43,14 @@ final class SettingsCheck {
         BackgroundJob("settings check", on: loop).run(within: .seconds(3), limit: limit) {
             try Self.examine(next, after: before)
         } then: { [self] result in
-            do { found = try result.get() } catch { Log.info("the next start is not tried: \(error)") }
+            var unproven: String?
+            do { found = try result.get() } catch {
+                unproven = "the agent's next start was not tried: \(error)"
+            }
             isRunning = false
-            if faults != node.settings.faults { report(faults) }
+            if faults != node.settings.faults || unproven != node.settings.unproven {
+                report(faults, unproven)
+            }
             for done in served { done() }
             if !waiting.isEmpty { run() }
         }

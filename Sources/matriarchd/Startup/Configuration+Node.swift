@@ -50,7 +50,7 @@ extension Configuration {
 
     /// Sets what may change while the node runs, at the start and at each reload.
     func renew(_ settings: inout NodeSettings) {
-        settings.stopTimeout = stopTimeout
+        (settings.stopTimeout, settings.hook) = (stopTimeout, hookCommand)
         settings.drainTimeout = drainTimeout
         settings.coldStartWait = coldStartWait
         settings.deadMemberRemoval = deadMemberRemoval

@@ -89,7 +89,7 @@ struct SecretFiles: Sendable {
             let text = "the former secret is still accepted in the name of \(member.name)"
             if member.name == node {
                 let cause =
-                    member.failedChecks.first?.reason ?? member.reason
+                    member.notReady.first?.reason ?? member.reason
                     ?? "it has not put the new keys into force yet"
                 let remedy = "mend that, and it catches up by itself; see matriarch explain \(node)"
                 findings.append(Finding(.warning, "secret", "\(text): \(cause)", remedy: remedy))

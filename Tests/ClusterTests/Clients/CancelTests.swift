@@ -11,7 +11,7 @@ extension RealPostgres {
     struct CancelTests {
         /// The newest way to cancel that this version of Postgres and its libpq have.
         private static let newest = CancellingClient(
-            manner: [17: "libpq", 18: "libpq 3.2"][ChosenPostgres.major] ?? "split=8")
+            manner: [17: "libpq", 18: "libpq 3.2"][min(ChosenPostgres.major, 18)] ?? "split=8")
 
         private static var clients: [CancellingClient] {
             let protocolVersion = ChosenPostgres.major >= 18 ? "3.2" : ""

@@ -55,9 +55,6 @@ extension RealPostgres {
                 let ill = try primary.command("doctor")
                 #expect(
                     ill.status == 1 && ill.output.contains("matriarch member remove \(lost.name)"), "\(ill)")
-                try cluster.until("the broken link is found", within: Arena.timeout) {
-                    try primary.command("doctor").output.contains("agents from here to \(lost.name)")
-                }
                 try lost.returnPower()
             }
         }

@@ -23,7 +23,9 @@ struct CancellingClient: CustomStringConvertible {
             [all]\nRecordPadding = \(padding)\n
             """
         try Machine().write(settings, to: room.file("openssl.cnf"))
-        let library = try PostgresInstallation.chosen().bin + "/../lib/libpq.so.5"
+        // The library of 19 needs a newer glibc than Python has here.
+        let installation = try ChosenPostgres.major > 18 ? PostgresInstallation.installed(18) : .chosen()
+        let library = installation.bin + "/../lib/libpq.so.5"
         let said = try Tool.run([
             "env", "OPENSSL_CONF=\(room.file("openssl.cnf"))", "/usr/bin/python3", "-Sc", Self.program,
             manner, library, endpoint.address, other.address, endpoint.user, endpoint.password, sql, event,

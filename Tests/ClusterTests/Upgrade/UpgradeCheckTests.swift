@@ -171,7 +171,7 @@ extension RealPostgres {
             try Arena.trial(on: try Arena.makeCluster(), once: .counted(2)) { cluster, trial in
                 let primary = try cluster.primary()
                 let standby = cluster.others(than: primary)[0]
-                expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 18")
+                expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 19")
                 expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "say --yes to agree")
                 expect(try primary.command("upgrade", "finish"), 1, "has had no upgrade")
                 expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "name a later version")

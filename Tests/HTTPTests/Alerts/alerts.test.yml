@@ -138,3 +138,22 @@ tests:
             exp_annotations:
               summary: "No node of cluster gone answers scrapes any more"
               description: "Check its machines and the network: systemctl status matriarchd."
+
+  - name: a lost member is one alert, and a delayed standby none
+    interval: 1m
+    input_series:
+      - {series: 'matriarch_problem{cluster="main",node="a",kind="member-lost",member="b",severity="alarm"}', values: '1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="a",kind="kept-behind",member="c",severity="note"}', values: '1x20'}
+      - {series: 'matriarch_member_serving{cluster="main",node="a",member="b"}', values: '0x20'}
+      - {series: 'matriarch_member_lag_bytes{cluster="main",node="a",member="b"}', values: '1000000000x20'}
+      - {series: 'matriarch_member_lag_bytes{cluster="main",node="a",member="c"}', values: '1000000000x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: MatriarchMemberMissing}
+      - {eval_time: 15m, alertname: MatriarchStandbyFarBehind}
+      - eval_time: 15m
+        alertname: MatriarchAlarm
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: main, kind: member-lost, member: b}
+            exp_annotations:
+              summary: "Cluster main has the alarm member-lost b"
+              description: "`matriarch alarms` has the cause and the remedy."

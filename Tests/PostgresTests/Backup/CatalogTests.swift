@@ -126,6 +126,17 @@ struct MadeUpArchive {
         #expect(catalog.newest?.label == "2" && catalog.openGap?.from == archive.lsn(5))
     }
 
+    @Test("A segment that a parallel push has overtaken is no gap until the primary has passed it")
+    func parallelPush() throws {
+        var archive = MadeUpArchive()
+        archive.add([2, 3, 4, 6, 7])
+        archive.backUp(in: 2)
+        for (number, isGap) in [(4, false), (5, false), (6, true)] {
+            archive.archived = Position(timeline: 1, lsn: archive.lsn(UInt64(number)))
+            #expect(try (archive.catalog().failure != nil) == isGap, "archived to \(number)")
+        }
+    }
+
     @Test("The fork's segment counts on the new timeline only, and a dead branch not at all")
     func fork() throws {
         var archive = MadeUpArchive()

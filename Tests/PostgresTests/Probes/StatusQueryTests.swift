@@ -8,6 +8,25 @@ import Testing
 @testable import Postgres
 
 @Suite struct StatusQueryTests {
+    @Test(.requiresPostgres) func aControlFileThatOtherProgramsHaveMisreadIsReadAgain() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                try a.perform(.stop(bound: .seconds(20)))
+                var (other, _) = try Self.withHeldControlData(a)
+                let program =
+                    "#!/bin/sh\n\(a.postgres.program("pg_controldata")) \"$@\" | sed s/16777216/131072/\n"
+                try Files.replaceDurably(other.program("pg_controldata"), Array(program.utf8), mode: 0o755)
+                other.programsFile = ProgramsFile(stateDirectory: other.binDirectory, setting: nil)
+                let query = StatusQuery(other)
+                try #require(query.look()?.unusable != nil)
+                try other.programsFile?.write(a.postgres.binDirectory)
+                #expect(query.look()?.unusable == nil)
+            }
+        }
+    }
+
     /// The node keeps the report with the later date, and clones data that is reported as torn.
     @Test(.requiresPostgres) func aSlowPollFromBeforeARewindEndedIsOlderThanTheRewindsReport() async {
         await #expect(processExitsWith: .success) {

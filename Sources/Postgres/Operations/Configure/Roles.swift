@@ -132,7 +132,8 @@ struct Roles {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
         let role = credentials.replicationRole
-        let worked = acceptsReplicationPassword(credentials)
+        // A login that is bound to fail would only put an error into the server log.
+        let worked = found.verifier == nil ? false : acceptsReplicationPassword(credentials)
         if worked == true { return context.verified.note(found) }
         if worked == false {
             let verifier = try session.verifier(of: credentials.replicationPassword, for: role)
@@ -222,7 +223,7 @@ struct Roles {
 /// The replication role's password with the server's verifier, which changes whenever a password is set anew.
 struct KeptPasswords: Hashable, Sendable {
     let password: String
-    private let verifier: String?
+    let verifier: String?
 
     init(_ credentials: Credentials, _ session: Connection, until deadline: Deadline) throws(PostgresError) {
         password = credentials.replicationPassword

@@ -112,10 +112,36 @@ struct SyncCommit {
             try SettingsReload(context: context).awaitSyncStandbys(ManagedSettings.placeholderSyncStandbys) {
                 session
             }
-            try commitUntilOneWaits(on: &probe, seenBy: session)
+            do { try commitUntilOneWaits(on: &probe, seenBy: session) } catch let error as PostgresError
+                where error.state == .limitExceeded
+            {
+                try proveByCheckpoints()
+            }
         } catch {
             try liftPlaceholder(configuration, level)
             throw error
+        }
+    }
+
+    /// At the wraparound limit nothing commits, and the repair needs an open primary.
+    ///
+    /// A new session shows that the postmaster has signalled the checkpointer. That may have passed its
+    /// look at signals before the first checkpoint, but not before the second.
+    private func proveByCheckpoints() throws {
+        let fresh = try SettingsReload(context: context).awaitSyncStandbys(
+            ManagedSettings.placeholderSyncStandbys)
+        for _ in 0..<2 { try checkpoint(fresh) }
+    }
+
+    private func checkpoint(_ session: Connection) throws {
+        try session.checkpoint(isWanted: { (try? context.cancellation.check(Self.doing)) != nil })
+    }
+
+    /// Writes a record to the WAL and flushes it. That of a checkpoint needs no transaction ID.
+    private func flushRecord(_ session: Connection) throws {
+        do throws(PostgresError) { _ = try session.query(Self.emptyRecord, until: context.deadline) } catch {
+            guard error.state == .limitExceeded else { throw error }
+            try checkpoint(session)
         }
     }
 
@@ -140,6 +166,8 @@ struct SyncCommit {
             if try !comesBack(probe) {
                 if try isSeenWaiting(probe, watcher, until: limit) { return }
                 probe = try openProbe()
+                // A refusal may come too late for `comesBack` each time.
+                _ = try watcher.query("select pg_current_xact_id()", until: context.deadline)
             }
             try context.cancellation.check(Self.doing)
             guard !limit.isPast else {
@@ -205,7 +233,7 @@ struct SyncCommit {
         let pids = try session.query("select pid from pg_stat_replication", until: context.deadline)
         let list = pids.firstColumn
         if list.isEmpty { return }
-        _ = try session.query(Self.emptyRecord, until: context.deadline)
+        try flushRecord(session)
         let mark = try flushed(session)
         let values = ["{\(list.joined(separator: ","))}", "\(mark)", Self.array(standbys.names)]
         let limit = Deadline.after(Self.backlogTimeout)
@@ -313,7 +341,7 @@ struct SyncCommit {
             throw PostgresError.refused(Self.doing, "process \(left[0] ?? "?") can't be ended")
         }
         // Their commits may not be flushed yet. This record follows them and waits for the flush.
-        _ = try session.query(Self.emptyRecord, until: context.deadline)
+        try flushRecord(session)
     }
 
     /// Waits until a new session shows that the settings were loaded anew.

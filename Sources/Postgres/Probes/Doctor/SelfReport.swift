@@ -12,7 +12,7 @@ struct HealthQuestion {
     /// The questions about the whole server.
     static let all =
         [
-            archiving, prepared, wraparound, databaseCollations, checksums, slots, formerSlots, replay,
+            prepared, databaseCollations, checksums, slots, formerSlots, replay,
             conflicts,
         ]
         + unreplicated
@@ -30,16 +30,6 @@ struct HealthQuestion {
         return findings
     }
 
-    private static let archiving = HealthQuestion(
-        subject: "archiving", severity: .warning,
-        statement: """
-            select 'WAL file ' || last_failed_wal
-                       || ' can''t be archived: WAL piles up until the disk is full',
-                   'repair the archive: `matriarch status` has the error'
-            from pg_stat_archiver where current_setting('archive_mode') <> 'off'
-                 and last_failed_time > coalesce(last_archived_time, '-infinity')
-            """)
-
     private static let prepared = HealthQuestion(
         subject: "transactions", severity: .warning,
         statement: """
@@ -48,15 +38,6 @@ struct HealthQuestion {
                    'there: commit prepared ' || quote_literal(gid)
                        || ', or rollback prepared ' || quote_literal(gid)
             from pg_prepared_xacts order by prepared limit 5
-            """)
-
-    private static let wraparound = HealthQuestion(
-        subject: "vacuum", severity: .warning,
-        statement: """
-            select 'database ' || datname || ' holds rows that are ' || age(datfrozenxid) / 1000000
-                       || ' million transactions old; at 2100 million wraparound protection stops writes',
-                   'vacuumdb --freeze ' || quote_ident(datname)
-            from pg_database where age(datfrozenxid) > 1000000000 order by datname
             """)
 
     private static let checksums = HealthQuestion(

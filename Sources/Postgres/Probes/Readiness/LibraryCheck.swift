@@ -52,13 +52,11 @@ struct LibraryCheck {
             break
         }
         let seen = databases.count { visits[$0] != nil }
-        let unproven = databases.first { visits[$0] == nil }.map {
-            "; not proven in the others, such as \($0)"
+        let text = "new backends load their libraries, in \(seen) of \(databases.count) databases"
+        if faults.isEmpty, let other = databases.first(where: { visits[$0] == nil }) {
+            return report.unproven.append((.libraries, "\(text); not proven in the others, such as \(other)"))
         }
-        report.conclude(
-            .libraries, Array(faults.prefix(2)),
-            otherwise: "new backends load their libraries, in \(seen) of \(databases.count) databases"
-                + (unproven ?? ""))
+        report.conclude(.libraries, Array(faults.prefix(2)), otherwise: text)
     }
 
     private static func fault(of refusal: PostgresError, in database: String, on member: MemberID)
@@ -142,7 +140,7 @@ struct LibraryCheck {
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 
-    private static func firstError(of libraries: [String], _ session: Connection) throws(PostgresError)
+    static func firstError(of libraries: [String], _ session: Connection) throws(PostgresError)
         -> String?
     {
         for library in libraries {

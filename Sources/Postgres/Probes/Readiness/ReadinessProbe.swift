@@ -160,6 +160,10 @@ public final class ReadinessProbe: Sendable {
             if error.state?.isLockout == true { fault.reasonCode = .temporary }
             report.faults.append(fault)
         }
+        if let duties = plan.duties, let opened {
+            DutyCheck(duties: duties, member: plan.own.member, instance: instance, session: opened).run(
+                &report)
+        }
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
         memory.start.run(server, on: plan.own.member, at: instance, &report)

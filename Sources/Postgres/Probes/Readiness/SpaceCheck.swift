@@ -1,3 +1,4 @@
+internal import Glibc
 internal import Platform
 internal import Supervision
 
@@ -13,8 +14,20 @@ enum SpaceCheck {
     static func run(at instance: PostgresInstance, stateDirectory: String, _ report: inout ReadinessReport) {
         let others = [stateDirectory, instance.runtimeDirectory, "/dev/shm"]
         let needs = instance.dataPaths.map { ($0, leastDataBytes) } + others.map { ($0, leastOtherBytes) }
-        let lacks = needs.lazy.compactMap { path, bytes -> String? in
-            guard let space = try? Files.space(at: path), space.total > 0 else { return nil }
+        // A tablespace that is being dropped is gone from the next round, which confirms a fault.
+        if let path = instance.dataPaths.first(where: { access($0, W_OK) != 0 }) {
+            let remedy = "mount it for writing, and give it to the user of Postgres"
+            return report.faults.append(
+                ReadinessFault(.space, "\(path) is missing or read-only", remedy: remedy))
+        }
+        var unknown: SystemError?
+        let lacks = needs.compactMap { path, bytes -> String? in
+            let space: Files.Space
+            do throws(SystemError) { space = try Files.space(at: path) } catch {
+                unknown = error
+                return nil
+            }
+            guard space.total > 0 else { return nil }
             if space.usedInodes > 0, space.freeInodes < leastInodes {
                 return "the file system of \(path) has \(space.freeInodes) free inodes"
             }
@@ -23,6 +36,7 @@ enum SpaceCheck {
         let fault = lacks.first.map {
             ReadinessFault(.space, $0, remedy: "remove files there, or enlarge it")
         }
+        if fault == nil, let unknown { return report.unproven.append((.space, "\(unknown)")) }
         report.conclude(
             .space, fault.map { [$0] } ?? [],
             otherwise: "data, WAL, state and shared memory have bytes and inodes left")

@@ -1,0 +1,147 @@
+internal import Config
+internal import Consensus
+internal import Glibc
+internal import Platform
+internal import Supervision
+
+/// The checks `archive`, `second-archive`, `slots`, `subscriptions` and `hook`: what only a primary needs,
+/// and a standby would otherwise miss first after its promotion.
+struct DutyCheck {
+    let duties: PrimaryDuties
+    let member: MemberID
+    let instance: PostgresInstance
+    let session: Connection
+
+    /// Each may be waited for twice, and `status --check` waits for the round.
+    private static let timeout = Duration.seconds(2)
+    private static let publisherLimit = 16
+
+    func run(_ report: inout ReadinessReport) {
+        func attempt(_ check: ReadinessCheck, _ work: (inout ReadinessReport) throws -> Void) {
+            do { try work(&report) } catch { report.unproven.append((check, "\(error)")) }
+        }
+        attempt(.archive) { report in
+            duties.repositories.isEmpty ? try tryOwnArchiver(&report) : try tryRepository(.first, &report)
+        }
+        attempt(.secondArchive) { try tryRepository(.second, &$0) }
+        attempt(.slots, trySlots)
+        attempt(.subscriptions, tryPublishers)
+        guard let hook = duties.hook else { return }
+        report.conclude(
+            .hook,
+            failure: access(hook, X_OK) == 0 ? nil : "hook_command \(hook) is missing or not executable",
+            remedy: "install it on \(member), for the agent's user", otherwise: "\(hook) is executable")
+    }
+
+    private func rows(_ question: String) throws -> [[String]] {
+        try session.query(question, until: .after(ReadinessProbe.timeout)).cells.map { $0.map { $0 ?? "" } }
+    }
+
+    /// By a process, since a mount may hang.
+    private func holds(_ condition: String, of word: String) throws -> Bool {
+        try ChildProcess.run(
+            "/bin/sh", ["-c", condition, "sh", word], workingDirectory: instance.dataDirectory,
+            until: .after(Self.timeout)
+        ).exit.isSuccess
+    }
+
+    private func tryRepository(_ rank: RepositoryRank, _ report: inout ReadinessReport) throws {
+        guard let repository = duties.repositories[rank] else { return }
+        let (tool, place) = (PgBackRest(instance, stanza: repository.stanza, rank: rank), repository.location)
+        let directory = "archive/\(repository.stanza)"
+        var failure: String?
+        do throws(BackupError) {
+            let names = try tool.run(["repo-ls", directory], within: Self.timeout)
+            if !names.contains("archive.info") { failure = "the cluster's archive is not there" }
+            try tool.checkVersion()
+        } catch { failure = error.description }
+        if failure == nil, repository.isDirectory, try !holds(#"test -w "$1""#, of: "\(place)/\(directory)") {
+            failure = "it is not writable"
+        }
+        report.conclude(
+            rank == .first ? .archive : .secondArchive,
+            failure: failure.map { "it could not archive WAL to \(place): \($0)" },
+            remedy: "give \(member) pgBackRest, and access to the repository",
+            otherwise: "pgBackRest finds the cluster's archive in \(place)")
+    }
+
+    /// Running the operator's command would put a file into the archive.
+    private func tryOwnArchiver(_ report: inout ReadinessReport) throws {
+        let question = """
+            select current_setting('archive_command'), current_setting('archive_library', true)
+            where current_setting('archive_mode') <> 'off'
+            """
+        guard let row = try rows(question).first, !row[1].isEmpty || !ArchiveCommand.doesNothing(row[0])
+        else {
+            return
+        }
+        var failure = row[1].isEmpty ? nil : try LibraryCheck.firstError(of: [row[1]], session)
+        if row[1].isEmpty,
+            let program = row[0].prefixMatch(of: #/\s*([\w.\/-]+)(?:\s|$)/#).map({ String($0.1) }),
+            try !holds(program.contains("/") ? #"test -x "$1""# : #"command -v "$1""#, of: program)
+        {
+            failure = "archive_command needs \(program), which is missing or not executable"
+        }
+        guard let failure else {
+            return report.unproven.append(
+                (.archive, "your own archiver is installed, and only Postgres runs it"))
+        }
+        report.faults.append(
+            ReadinessFault(
+                .archive, "it could not archive WAL: \(failure)", remedy: "install that on \(member)"))
+    }
+
+    private func trySlots(_ report: inout ReadinessReport) throws {
+        let row = try rows("select current_setting('max_replication_slots'), current_setting('wal_level')")[0]
+        let failure: String? =
+            if Int(row[0]) ?? 0 < duties.slotCount {
+                "max_replication_slots = \(row[0]), and a primary needs \(duties.slotCount)"
+            } else if !duties.plugins.isEmpty, row[1] != "logical", session.version.major < 19 {
+                "wal_level = \(row[1]), and the logical slots need 'logical'"
+            } else {
+                try LibraryCheck.firstError(of: duties.plugins, session).map {
+                    "an output plugin fails: \($0)"
+                }
+            }
+        report.conclude(
+            .slots, failure: failure,
+            remedy: "correct that on \(member); a setting needs a restart of Postgres",
+            otherwise: "there is room for \(duties.slotCount) slots, and their output plugins load")
+    }
+
+    /// It does not log in, which the publisher would have to log and count.
+    private func tryPublishers(_ report: inout ReadinessReport) throws {
+        let all = try rows(
+            "select min(subname::text), subconninfo from pg_subscription where subenabled group by 2")
+        let probes = all.prefix(Self.publisherLimit).compactMap { row -> (String, PortProbe)? in
+            guard let place = Conninfo(row[1]), let host = place.host, let port = UInt16(place.port ?? "5432")
+            else {
+                return nil
+            }
+            return (row[0], PortProbe(host, port))
+        }
+        let deadline = Deadline.after(Self.timeout)
+        let failure = probes.compactMap { name, probe in
+            probe.refusal(until: deadline).map {
+                "it can't reach the publisher of subscription \(name): \($0)"
+            }
+        }.first
+        if failure == nil, probes.count < all.count {
+            let text =
+                "\(probes.count) of \(all.count) publishers were tried; a socket or a list of hosts is not"
+            return report.unproven.append((.subscriptions, text))
+        }
+        guard !all.isEmpty else { return }
+        report.conclude(
+            .subscriptions, failure: failure, remedy: "let \(member) reach that address",
+            otherwise: "each publisher's port accepts a connection")
+    }
+}
+
+extension ReadinessReport {
+    fileprivate mutating func conclude(
+        _ check: ReadinessCheck, failure: String?, remedy: String, otherwise text: String
+    ) {
+        conclude(check, failure.map { [ReadinessFault(check, $0, remedy: remedy)] } ?? [], otherwise: text)
+    }
+}

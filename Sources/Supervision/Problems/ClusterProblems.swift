@@ -1,0 +1,125 @@
+import Consensus
+
+/// The problems of the cluster that its status shows.
+extension StatusReport {
+    /// A failover, or the start of all machines, is over sooner.
+    static let outageDelay = Duration.seconds(30)
+    /// A planned shutdown may have much to write.
+    private static let plannedOutageDelay = Duration.seconds(300)
+    private static let sourceDelay = Duration.seconds(15)
+
+    /// The list for every screen. An agent before release 0.5 sends none, so its status is surveyed here.
+    public var problemList: [Problem] { problems ?? survey.folded() }
+
+    /// What is wrong with one member, also where the cause is elsewhere.
+    public func problems(about member: String) -> [Problem] {
+        problemList.flatMap { $0.member == member ? [$0] : $0.consequences.filter { $0.member == member } }
+    }
+
+    /// What follows from this status alone.
+    var survey: [Problem] { outageProblems + members.flatMap(problems(of:)) + backupProblems + setupProblems }
+
+    /// Whether the cluster does what it is for.
+    public var isInService: Bool { writable || followsSource }
+
+    private var outageProblems: [Problem] {
+        let full = readOnly.map {
+            Problem.alarm(
+                .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
+                remedy: "enlarge the disks, or drop data by `matriarch connect`")
+        }
+        return [isInService ? nil : outage, full].compactMap { $0 }
+    }
+
+    private var outage: Problem? {
+        if members.isEmpty {
+            return .alarm(
+                .noWrites,
+                "this node has no cluster yet, so clients can't write" + (reason.map { ": \($0)" } ?? ""),
+                remedy: "start the other nodes, and fix the connections that `matriarch doctor` names",
+                after: nil)
+        }
+        let why = blockages?.first.map { ": \($0.reason)" } ?? ""
+        let remedy = blockages?.first?.remedy ?? "matriarch explain"
+        let voters = members.filter(\.voter)
+        if leader == nil, voters.count(where: \.reachable) * 2 <= voters.count {
+            return .alarm(
+                .noQuorum, of: node, "the quorum is lost\(why)", remedy: remedy, after: Self.outageDelay)
+        }
+        if let sourceSummary {
+            let problem = Problem.alarm(
+                .sourceFails, sourceSummary, remedy: "repair the source, or promote this cluster",
+                after: Self.sourceDelay)
+            return source?.failure == nil && leader != nil ? problem.routine(for: nil) : problem
+        }
+        if let line = members.first(where: { $0.name == primary }),
+            line.barsClients || line.found.contains(where: { $0.isOf(.writesStuck) })
+        {
+            return nil
+        }
+        let problem = Problem.alarm(
+            .noWrites, "clients can't write\(why)", remedy: remedy, after: Self.outageDelay)
+        guard let head = members.first(where: { $0.name == leader }) else { return problem }
+        if upgrade?.phase.holdsClients == true { return problem.routine(for: nil) }
+        let isPlanned = switchoverTo != nil || systemIdentifier == nil || head.plannedWork == .restart
+        return isPlanned ? problem.routine(for: Self.plannedOutageDelay) : problem
+    }
+
+    private var backupProblems: [Problem] {
+        let archiving = archive?.failure.map {
+            Problem.alarm(
+                .archiveFails, "WAL is not archived: \($0)",
+                remedy: "repair the archive before pg_wal fills the primary's disk")
+        }
+        return [archiving].compactMap { $0 } + repositories.flatMap(Self.problems)
+    }
+
+    private static func problems(_ prefix: String, _ backup: BackupStatus) -> [Problem] {
+        let (record, test, create) = (backup.record, backup.verification, "matriarch backup create")
+        let all: [(ProblemKind, cause: String?, remedy: String)] = [
+            (.archiveGap, record?.gap, "\(create), unless `matriarch backup list` shows one running"),
+            (.backupDamaged, record?.damage, "repair what `matriarch checks` names, then: \(create)"),
+            (.backupFails, record?.failure, "repair what the error names, then: \(create)"),
+            (.backupOld, record?.overdue, create),
+            (
+                .verifyFails, test?.failure.map { "the restore test on \(test?.member ?? "") failed: \($0)" },
+                "\(create) --type full, then: matriarch backup verify"
+            ),
+        ]
+        return all.compactMap { kind, cause, remedy in
+            cause.map { .alarm(kind, part: backup.repository, prefix + $0, remedy: remedy) }
+        }
+    }
+
+    /// What an operator has chosen, or has yet to finish.
+    private var setupProblems: [Problem] {
+        var found: [Problem] = []
+        if paused {
+            let cause = "the cluster is paused: no automatic failover"
+            found.append(Problem(.warning, .paused, cause, remedy: "matriarch resume"))
+        }
+        let voters = members.count(where: \.voter)
+        if !members.isEmpty, voters < 3 {
+            found.append(
+                Problem(
+                    .warning, .fewVoters,
+                    "the cluster has no automatic failover with \(voters) voter\(voters == 1 ? "" : "s")",
+                    remedy: "add members until three vote; one may be a witness (node_kind = 'witness')"))
+        }
+        found += wantedRegions.map { region, members in
+            Problem(
+                .note, .regionDiffers, part: region,
+                "primary_region = '\(region)' on \(members.joined(separator: ", ")) has no effect: the "
+                    + "cluster has \(primaryRegion ?? "none")",
+                remedy: "matriarch region move \(region), or set '\(primaryRegion ?? "")' there")
+        }
+        return found + Self.difference("PostgreSQL", members.compactMap { $0.version })
+            + Self.difference("matriarchd", members.compactMap { $0.agentVersion })
+    }
+
+    private static func difference(_ program: String, _ versions: [String]) -> [Problem] {
+        guard versions.contains(where: { $0 != versions[0] }) else { return [] }
+        let cause = "\(program) differs: \(Set(versions).sorted().joined(separator: ", "))"
+        return [Problem(.note, .versionsDiffer, part: program, cause, remedy: "upgrade the older ones")]
+    }
+}

@@ -1,0 +1,63 @@
+import Consensus
+
+/// The problems that only this member can see. Its report carries them to the others.
+extension Node {
+    /// A start, or the steps between a failover and a rewind, take less.
+    private static let idlenessDelay = Duration.seconds(40)
+
+    /// Asked at each step, so it builds no text while all is well.
+    var localProblems: [Problem] {
+        var found = alarms.outside.compactMap { now < $0.until ? $0.problem : nil }
+        func add(_ kind: ProblemKind, _ cause: String?, _ remedy: @autoclosure () -> String) {
+            if let cause { found.append(.alarm(kind, of: me.name, "\(me): \(cause)", remedy: remedy())) }
+        }
+        let log = "repair what the error names; `journalctl -u matriarch-guard` there has the server log"
+        let room = "enlarge that disk, or free space on it"
+        add(
+            .dataUnusable, foreignSystem ?? postgres.report?.unusable,
+            foreignSystem == nil
+                ? "the agent leaves the data alone, and goes on once it is usable\(reinitAdvice)"
+                : "move that directory away, or point data_directory elsewhere")
+        add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
+        add(.diskFilling, diskWarning, room)
+        add(.failoverLoop, loopAdvice, "read `journalctl -u matriarch-guard` on the former primaries")
+        add(
+            .postgresHung, (hang ?? storageHang).map { holdsPrimacy ? "\($0); \(hangOutcome)" : $0 },
+            "check the disk there (dmesg, iostat), and look for processes in state D or T")
+        let isStuck = jobs.failureCount(of: .configure) >= Node.startAttempts
+        add(.postgresFails, postgresFailure ?? failedPromotion ?? (isStuck ? openingObstacle : nil), log)
+        add(.stateUnwritten, unwrittenReason, "make room in state_directory, or make it writable")
+        add(.misconfigured, isAlive ? health.report?.advice : nil, log)
+        add(.settingsRefused, settingsRefusal, "matriarch config show")
+        add(.workStalled, stalledWork(), "check the disks, the source and the repository")
+        add(.cutOff, missedStream, "`matriarch checks \(me)` has the error")
+        if let refusal = joining.refusal {
+            add(
+                .joinRefused, "\(refusal.by) refuses to admit this node: \(refusal.reason)",
+                "correct that, or stop matriarchd there")
+            found[found.count - 1].stage = refusal.reason
+            if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
+        }
+        if let stuckWrites { found.append(stuckWrites) }
+        if let slowDisk { found.append(slowDisk) }
+        if let idleness, !found.contains(where: { $0.knownKind?.effects.contains(.memberDown) == true }) {
+            found.append(idleness)
+        }
+        return found
+    }
+
+    /// This member could do its work and does not, for a reason that has no kind of its own.
+    private var idleness: Problem? {
+        guard fence.report == nil || !isStreaming && !isLeader, !view.isWitness, isInCluster,
+            freshBeacon?.isSource == true, !isProgressing, !isKeptBehind, !isWorkingOffDelay, !isReserve,
+            view.upgrade?.phase.holdsClients != true
+        else { return nil }
+        let wantsClone = store.data.state == .cloning || isWALRemoved
+        if wantsClone, !hasCloneTurn, jobs.failure(of: .clone) == nil { return nil }
+        let why = decision.reason ?? failureText ?? postgresCondition
+        return Problem.alarm(
+            .memberDown, of: me.name, "\(me) does not work as a standby: \(why)",
+            remedy: "matriarch explain \(me)"
+        ).routine(for: Node.idlenessDelay)
+    }
+}

@@ -1,0 +1,114 @@
+import Consensus
+
+/// The problems of each member that the status shows.
+extension StatusReport {
+    /// Besides the lease after which a member counts as unreachable. Its agent's restart takes less.
+    private static let lossDelay = Duration.seconds(15)
+    private static let farBehind: UInt64 = 64 << 20
+
+    func problems(of member: Line) -> [Problem] {
+        guard member.reachable else { return [absence(of: member)] }
+        return member.found + Problem.of(member.notReady, on: member.name) + condition(of: member)
+            + [lag(of: member), unfollowedTag(of: member)].compactMap { $0 }
+    }
+
+    private func absence(of member: Line) -> Problem {
+        let name = member.name
+        var problem = Problem.alarm(
+            .memberLost, of: name, "\(name) is unreachable: its machine, its agent or its network is down",
+            remedy: "on \(name): systemctl status matriarchd, and open peer_port to the members; if it is "
+                + "gone for good: matriarch member remove \(name)", after: Self.lossDelay)
+        if member.plannedWork == .stop {
+            problem = .alarm(
+                .memberStopped, of: name, "\(name) was shut down, and has not come back",
+                remedy: "on \(name): systemctl start matriarchd; or: matriarch member remove \(name)")
+        }
+        // No other member depends on a proxy member.
+        if member.role == .proxy || member.plannedWork == .stop { problem.severity = .warning }
+        problem.ageMilliseconds = member.ageMilliseconds ?? 0
+        return problem
+    }
+
+    private func condition(of member: Line) -> [Problem] {
+        let name = member.name
+        var found: [Problem] = []
+        func warn(_ kind: ProblemKind, part: String? = nil, _ cause: String, _ command: String) {
+            let severity: Finding.Severity = kind == .keptBehind ? .note : .warning
+            let remedy = "matriarch \(command) \(name)"
+            found.append(Problem(severity, kind, of: name, part: part, "\(name)\(cause)", remedy: remedy))
+        }
+        if member.reason != nil || member.state != .started {
+            let state = member.state == .started ? "" : " is in state \(member.state.rawValue)"
+            let kind: ProblemKind = member.reasonCode == .keptBehind ? .keptBehind : .memberState
+            warn(kind, state + (member.reason.map { ": \($0)" } ?? ""), "explain")
+        }
+        for check in member.checks.failing {
+            let lines = member.failingLines[check].map { ": \($0)" } ?? ""
+            warn(.checkFails, part: check, ": check \(check) fails\(lines)", "checks")
+        }
+        if member.pendingRestart {
+            let names = member.pendingSettings.joined(separator: ", ")
+            warn(.restartPending, ": restart pending for \(names)", "restart")
+        }
+        if !member.unprotectedSlots.isEmpty {
+            let names = member.unprotectedSlots.joined(separator: ", ")
+            let cause = " has no copy of the logical slots \(names) yet: a failover to it would lose them"
+            warn(.slotsUnprotected, cause, "explain")
+        }
+        return found
+    }
+
+    private func lag(of member: Line) -> Problem? {
+        guard member.reasonCode != .keptBehind, let lag = member.lagBytes, lag > Self.farBehind else {
+            return nil
+        }
+        let unreceived = members.first { $0.name == primary }?.lsn.flatMap { member.lsn?.behind($0) } ?? lag
+        return Problem(
+            .warning, .lag, of: member.name, "\(member.name): replication lag is \(lag.byteSize)",
+            remedy: unreceived > lag / 2
+                ? "check the standby's disk, and its network to the primary"
+                : "it has received the WAL and is slow to replay it: matriarch explain \(member.name)")
+    }
+
+    private func unfollowedTag(of member: Line) -> Problem? {
+        guard let name = member.taggedSource else { return nil }
+        let why: String
+        switch members.first(where: { $0.name == name }) {
+        case nil: why = "\(name) is not a member"
+        case _ where name == member.name: why = "it names the member itself"
+        case let source? where source.role.isWithoutData: why = "\(name) is a \(source.role.rawValue)"
+        case let source? where source.taggedSource != nil:
+            why = "\(name) has such a tag too, and chains are not followed"
+        default: return nil
+        }
+        return Problem(
+            .warning, .tagUnfollowed, of: member.name, "\(member.name): replicatefrom=\(name): \(why)",
+            remedy: "change tags in matriarch.conf on \(member.name), and reload matriarchd there")
+    }
+}
+
+extension Problem {
+    /// One for each check that fails, except for those whose failure is a problem of another kind.
+    public static func of(_ all: [ReadinessFault], on member: String) -> [Problem] {
+        let faults = all.filter { ![.agent, .role, .pending, .postgres, .state].contains(where: $0.isOf) }
+        var found: [Problem] = []
+        for fault in faults where !found.contains(where: { $0.part == fault.check }) {
+            let reasons = faults.filter { $0.check == fault.check }.map(\.reason).joined(separator: "; ")
+            var problem = Problem.alarm(
+                .notReady, of: member, part: fault.check, "\(member) is not ready: \(reasons)",
+                remedy: fault.remedy, after: .seconds(fault.isOfSharedService ? 10 : 5))
+            // The name of a damaged relation may be found long after the damage, and another may follow.
+            if fault.isOf(.checksums) { (problem.stage, problem.delay) = (reasons, .zero) }
+            found.append(problem)
+        }
+        return found
+    }
+}
+
+extension StatusReport.Line {
+    /// The name in the member's tag `replicatefrom=NODE`.
+    public var taggedSource: String? {
+        let prefix = "replicatefrom="
+        return tags.first { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+    }
+}

@@ -1,0 +1,102 @@
+/// Programs rely on the raw values. The event that tells of a problem's beginning has the same one.
+///
+/// A cause stands before its consequences, and lists show problems of one severity in this order.
+public enum ProblemKind: String, CaseIterable, Sendable {
+    case noQuorum = "no-quorum"
+    case noWrites = "no-writes"
+    case wraparound = "wraparound"
+    case diskReadOnly = "disk-read-only"
+    case memberLost = "member-lost"
+    case memberStopped = "member-stopped"
+    case joinRefused = "join-refused"
+    case peerRefused = "peer-refused"
+    case notUnderstood = "not-understood"
+    case dataUnusable = "data-unusable"
+    case walSpaceLow = "wal-space-low"
+    case diskFilling = "disk-filling"
+    case failoverLoop = "failover-loop"
+    case postgresHung = "postgres-hung"
+    case postgresFails = "postgres-fails"
+    case stateUnwritten = "state-unwritten"
+    case misconfigured = "misconfigured"
+    case settingsRefused = "settings-refused"
+    case sourceFails = "source-fails"
+    case workStalled = "work-stalled"
+    case certificate = "certificate"
+    case notReady = "not-ready"
+    case cutOff = "cut-off"
+    case memberDown = "member-down"
+    case durability = "durability"
+    case writesStuck = "writes-stuck"
+    case diskSlow = "disk-slow"
+    case vacuumHeld = "vacuum-held"
+    case clockDiffers = "clock-differs"
+    case archiveFails = "archive-fails"
+    case archiveGap = "archive-gap"
+    case backupDamaged = "backup-damaged"
+    case backupFails = "backup-fails"
+    case backupOld = "backup-old"
+    case verifyFails = "verify-fails"
+    // No event tells of the following.
+    case memberState = "member-state"
+    case keptBehind = "kept-behind"
+    case checkFails = "check-fails"
+    case lag = "lag"
+    case slotsUnprotected = "slots-unprotected"
+    case restartPending = "restart-pending"
+    case paused = "paused"
+    case fewVoters = "few-voters"
+    case tagUnfollowed = "tag-unfollowed"
+    case regionDiffers = "region-differs"
+    case versionsDiffer = "versions-differ"
+
+    /// The kinds that a problem of this kind can cause.
+    var effects: [ProblemKind] {
+        let idleness: [ProblemKind] = [.memberState, .checkFails, .lag, .slotsUnprotected]
+        let failure: [ProblemKind] =
+            [.notReady, .cutOff, .memberDown, .durability, .writesStuck, .vacuumHeld] + idleness
+        return switch self {
+        case .noQuorum: [.noWrites, .memberLost, .memberStopped, .durability, .writesStuck] + idleness
+        case .noWrites, .sourceFails, .memberState, .writesStuck: idleness
+        case .wraparound: [.writesStuck, .vacuumHeld]
+        case .diskReadOnly: [.diskFilling, .checkFails]
+        case .walSpaceLow: [.diskFilling, .postgresHung, .postgresFails, .stateUnwritten] + failure
+        case .dataUnusable, .failoverLoop, .postgresHung: [.postgresHung, .postgresFails] + failure
+        case .memberLost, .memberStopped, .postgresFails, .misconfigured, .workStalled, .notReady, .cutOff,
+            .memberDown:
+            failure
+        case .diskFilling, .stateUnwritten, .settingsRefused: [.memberState, .checkFails]
+        case .durability: [.writesStuck]
+        case .archiveFails, .backupFails: [.backupFails, .backupOld]
+        default: []
+        }
+    }
+
+    /// The event that tells of the end.
+    func ending(on subject: String) -> (kind: EventKind, text: String) {
+        switch self {
+        case .noQuorum: (.resolved, "\(subject) hears a majority of the voters again")
+        case .noWrites: (.resolved, "clients can write again")
+        case .memberLost, .memberStopped: (.resolved, "\(subject) is back")
+        case .diskReadOnly: (.diskWritable, "applications may write again")
+        case .walSpaceLow: (.walSpaceAgain, "the WAL disk of \(subject) has free space again")
+        case .diskFilling: (.diskSpaceAgain, "the disks of \(subject) have free space again")
+        case .failoverLoop:
+            (.failoverLoopOver, "the failover loop on \(subject) is over: failover is back on")
+        case .postgresHung: (.postgresAnswers, "Postgres on \(subject) hangs no more")
+        case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
+        case .misconfigured:
+            (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
+        case .sourceFails: (.streamsAgain, "the cluster follows the source again")
+        case .workStalled: (.workGoesOn, "no work stands still on \(subject) any more")
+        case .notReady: (.readyAgain, "\(subject) is ready again")
+        case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
+        case .writesStuck: (.writesAgain, "writes commit again")
+        case .diskSlow: (.diskSlowOver, "a switchover from \(subject) would no longer bring a faster disk")
+        case .clockDiffers: (.clockAgrees, "the clock of \(subject) is trusted again")
+        case .archiveFails: (.archivesAgain, "WAL is archived again")
+        case .backupDamaged: (.backupSoundAgain, "the newest backup has no damaged pages")
+        default: (.resolved, "the alarm \(rawValue) of \(subject) is over")
+        }
+    }
+}

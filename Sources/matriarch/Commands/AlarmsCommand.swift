@@ -1,0 +1,18 @@
+import Control
+import Supervision
+
+/// `matriarch alarms`.
+struct AlarmsCommand: Subcommand {
+    let conversation: Conversation
+
+    func run() -> ExitCode {
+        conversation.ask(.status, [:], as: StatusReport.self).then { status in
+            let alarms = status.problemList.filter { $0.severity == .alarm }
+            let warnings = status.problemList.count { $0.severity == .warning }
+            let hint = "; `matriarch status` shows \(warnings) warning\(warnings == 1 ? "" : "s")"
+            let lines = ProblemsView(problems: alarms, screen: .current).lines
+            succeed(alarms, lines: alarms.isEmpty ? ["No alarms" + (warnings == 0 ? "" : hint)] : lines)
+            return alarms.isEmpty ? .done : .refused
+        }
+    }
+}

@@ -1,0 +1,31 @@
+import Supervision
+
+/// Problems for people: each with its consequences and its remedy.
+struct ProblemsView {
+    let problems: [Problem]
+    let screen: Screen
+
+    static let indent = String(repeating: " ", count: 9)
+
+    var lines: [String] {
+        problems.flatMap { problem in
+            let name = "\(problem.kind), for \(StatusView.age(problem.ageMilliseconds)): "
+            let text = (problem.severity == .alarm ? name : "") + problem.cause
+            return screen.hang(text, behind: screen.label(problem.severity))
+                + problem.consequences.flatMap { screen.hang($0.cause, behind: Self.indent + "also: ") }
+                + screen.hang(problem.remedy, behind: Self.indent + "→ ")
+        }
+    }
+}
+
+extension Screen {
+    func label(_ severity: Finding.Severity) -> String {
+        let colour: Colour =
+            switch severity {
+            case .alarm: .bad
+            case .warning: .warning
+            case .note, .ok: .faint
+            }
+        return TextTable.padded(paint(severity.rawValue, colour), to: ProblemsView.indent.count)
+    }
+}

@@ -1,0 +1,58 @@
+import Control
+import Platform
+import Supervision
+
+/// Keeps the open alarms for the next agent, in `alarms.json`. Without that file they are raised again.
+final class AlarmFile {
+    struct Content: Codable {
+        /// In seconds since 1970.
+        var written: Int64
+        var memory: AlarmMemory
+    }
+
+    private static let retryInterval = Duration.seconds(10)
+
+    private let path: String
+    private let worker: WorkerThread
+    private var writtenRevision: Int?
+    private var nextWrite = Instant.zero
+    private var warning = ThrottledWarning()
+
+    init(directory: String, loop: EventLoop) throws(SystemError) {
+        path = directory + "/alarms.json"
+        worker = try WorkerThread(name: "alarm-file", loop: loop, capacity: 1)
+    }
+
+    func read() -> AlarmMemory {
+        guard Files.exists(path) else { return AlarmMemory() }
+        guard let bytes = try? Files.readAll(path, limit: 1 << 20),
+            var content = JSON.read(Content.self, from: bytes)
+        else {
+            Log.warning("\(path) can't be read, so alarms that last are raised again")
+            return AlarmMemory()
+        }
+        content.memory.age(byMilliseconds: max(0, WallClock.now().seconds - max(0, content.written)) * 1000)
+        return content.memory
+    }
+
+    /// Called after each step. One write is under way at a time.
+    func follow(_ node: Node) {
+        let revision = node.alarmRevision
+        guard revision != writtenRevision, nextWrite.isPast else { return }
+        nextWrite = .never
+        let content = Content(written: WallClock.now().seconds, memory: node.alarmMemory)
+        do {
+            try worker.submit(
+                { [path] in Result { try Files.replaceDurably(path, JSON.bytes(of: content)) } },
+                then: { [weak self] in self?.wrote(revision, $0) })
+        } catch { wrote(revision, .failure(error)) }
+    }
+
+    private func wrote(_ revision: Int, _ result: Result<Void, any Error>) {
+        guard case .failure(let error) = result else {
+            return (writtenRevision, nextWrite) = (revision, .zero)
+        }
+        nextWrite = .after(Self.retryInterval)
+        warning.log("the open alarms were not written to disk", [("error", "\(error)")])
+    }
+}
