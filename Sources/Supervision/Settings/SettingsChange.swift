@@ -59,14 +59,8 @@ extension Node {
     /// (protocol: Settings).
     mutating func judgeSettings(_ change: SettingsChange, _ document: ClusterDocument) -> CommandAnswer {
         if let reason = settingsBlocked(change, document) { return .tryAgain(reason) }
-        if let why = refusal(of: change) { return .refused(why) }
+        if let why = refusal(ofSettings: change) { return .refused(why) }
         let next = document.changing(change, by: settings)
-        if next.postgresSettings.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count })
-            > mostSettingBytes
-        {
-            return .refused(
-                "the cluster-wide Postgres settings may take at most \(mostSettingBytes) bytes")
-        }
         let lines = next.differences(from: document)
         if lines.isEmpty, next.security == document.security {
             return CommandAnswer(verdict: .accepted, lines: ["these settings have those values already"])
@@ -76,6 +70,16 @@ extension Node {
         }
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
+    }
+
+    /// Why the leader refuses the change. For a dry run any member can tell, except for the round trip.
+    public func refusal(ofSettings change: SettingsChange) -> String? {
+        if let why = refusal(of: change) { return why }
+        let all = document?.changing(change, by: settings).postgresSettings ?? []
+        guard all.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > mostSettingBytes else {
+            return nil
+        }
+        return "the cluster-wide Postgres settings may take at most \(mostSettingBytes) bytes"
     }
 
     /// The shared Postgres settings are limited because every new document carries them.

@@ -162,7 +162,9 @@ final class SettingsHandler: PeerService {
             }
             done(answer)
         }
-        isDryRun ? complete(CommandAnswer(verdict: .accepted)) : node.request(.configure(change), complete)
+        guard isDryRun else { return node.request(.configure(change), complete) }
+        let refusal = node.refusal(of: change)
+        complete(CommandAnswer(verdict: refusal == nil ? .accepted : .refused, reason: refusal))
     }
 
     /// The refusal of a setting that the agents overrule while backups are configured.

@@ -20,6 +20,7 @@ protocol NodeView: AnyObject {
     func status() -> StatusReport
     func explanation() -> Explanation
     func checkList() -> [MemberCheck]
+    func refusal(of change: SettingsChange) -> String?
     func previewRemoval(of member: MemberID) -> MemberPreview
     func previewDemotion(of member: MemberID) -> MemberPreview
 }
@@ -53,6 +54,7 @@ final class LocalNode: NodeView {
     var findings: [Finding] { node.leaseFinding.map { [$0] } ?? [] }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }
     func explanation() -> Explanation { node.explanation(at: BootClock.now()) }
+    func refusal(of change: SettingsChange) -> String? { node.refusal(ofSettings: change) }
     func checkList() -> [MemberCheck] { node.checkList(at: BootClock.now()) }
     func previewRemoval(of member: MemberID) -> MemberPreview { node.previewRemoval(of: member) }
     func previewDemotion(of member: MemberID) -> MemberPreview { node.previewDemotion(of: member) }

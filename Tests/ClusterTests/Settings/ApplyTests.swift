@@ -25,6 +25,9 @@ extension RealPostgres {
                 for mistake in ["jit = perhaps", "work_men = 1MB", "fsync = off", "http_port = 1"] {
                     #expect(try apply(wanted + mistake).status == 1, "\(mistake)")
                 }
+                let large = (1...18).map { "app.text\($0) = '\(String(repeating: "x", count: 950))'\n" }
+                let refused = try apply(large.joined(), "--dry-run")
+                #expect(refused.status == 1 && refused.error.contains("may take at most"), "\(refused.error)")
                 #expect(try export() == first)
 
                 #expect(try apply(wanted, "--json").output.contains(#""changed":true"#))
