@@ -21,7 +21,9 @@ import Testing
 
     @Test func theSpecimensShowEveryCaseAndFillEveryOptional() throws {
         let specimens = try Format.all.flatMap { try Specimens(of: $0.type).values }
-        #expect(Gaps(in: specimens).lines == [])
+        // Agents send and store problems before they are folded, and without their delay.
+        #expect(
+            Gaps(in: specimens).lines == ["Supervision.Problem.consequences", "Supervision.Problem.delay"])
     }
 
     /// The snapshot names what was added since. While it is empty, the recording has every case and optional.

@@ -1,4 +1,5 @@
 import Consensus
+import TestSupport
 import Testing
 
 @testable import Simulator
@@ -74,10 +75,10 @@ import Testing
         }
         cluster.run(for: .seconds(40))
         #expect(cluster.calls.count { $0 == "alarm failover/\(primary)" } == 1)
-        try cluster.expectTrueDowntime()
+        try cluster.expectTrueDowntime(isLowerBound: part == "agent")
     }
 
-    @Test func aMemberThatWasShutDownIsAnAlarmOnlyAfterAnHour() throws {
+    @Test(.tags(.longSweep)) func aMemberThatWasShutDownIsAnAlarmOnlyAfterAnHour() throws {
         let (cluster, primary, others) = try whole()
         cluster.ask(.stop, of: primary)
         cluster.run(for: .seconds(60))
@@ -151,6 +152,15 @@ import Testing
         #expect(cluster.calls.sorted() == ids.map { "alarm \($0)" } + ids.map { "resolved \($0)" })
     }
 
+    @Test func noMomentOfASwitchoverShowsAnAlarm() throws {
+        let (cluster, primary, others) = try whole()
+        cluster.switchover(to: others[0], at: primary)
+        let shown = cluster.run(within: .seconds(10)) { cluster in
+            ([primary] + others).contains { cluster.explanation(by: $0)?.alarms != [] }
+        }
+        #expect(shown == nil && cluster.primary == others[0] && cluster.calls == [])
+    }
+
     @Test func aMembersOwnAlarmOutlivesItsAgent() throws {
         let (cluster, primary, others) = try whole()
         cluster.hangPostmaster(others[0])
@@ -174,10 +184,10 @@ extension Cluster {
 
     fileprivate var outage: Outage? { world.tally.told.compactMap(\.outage).last }
 
-    fileprivate func expectTrueDowntime() throws {
+    fileprivate func expectTrueDowntime(isLowerBound: Bool = false) throws {
         let outage = try #require(outage)
         #expect(
-            !outage.isLowerBound && abs(outage.milliseconds - longestGap.milliseconds) <= 1000,
+            outage.isLowerBound == isLowerBound && abs(outage.milliseconds - longestGap.milliseconds) <= 1000,
             "\(outage) \(longestGap)")
     }
 }

@@ -254,9 +254,10 @@ public final class ClusterNode: Sendable {
 
     /// Runs one of our programs with this node's configuration, as the Postgres user, to its end.
     public func run(_ words: [String], within limit: Duration = .seconds(60)) throws -> Tool.Outcome {
-        try Tool.attempt(
-            place.prefix + installation.machine.asPostgres + words + ["--config", configurationPath],
-            within: limit)
+        var words = words
+        words.insert(
+            contentsOf: ["--config", configurationPath], at: words.firstIndex(of: "--") ?? words.count)
+        return try Tool.attempt(place.prefix + installation.machine.asPostgres + words, within: limit)
     }
 
     public func log() -> String { readText(logPath) ?? "" }

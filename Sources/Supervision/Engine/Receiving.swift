@@ -41,10 +41,13 @@ extension Node {
             if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
         case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
         case .news:
+            // A new machine is reminded before it has a committed document.
+            if let keys = envelope.formerAlarms {
+                alarms.reminded(of: keys.filter { $0.member == me.name }, at: now)
+            }
             guard isMember(sender) else { return }
             if let report = envelope.report { hear(report, from: sender) }
             noteVoice(of: sender, envelope.claim)
-            if let keys = envelope.formerAlarms { alarms.reminded(of: keys, at: now) }
             if envelope.alarms != nil { compareAlarms(in: envelope, with: sender.member) }
             if let word = envelope.rollCall { take(word, from: sender, on: channel) }
         case .question, .reply, .rolledBack: break

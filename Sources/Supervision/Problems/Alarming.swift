@@ -58,6 +58,11 @@ extension Node {
         } else if found.isOf(.memberLost), !hearsMajority || now - startedAt < raft.timings.lease {
             // It may be this agent that hears nothing.
             return found.routine(for: nil)
+        } else if found.isOf(.noWrites) || found.isOf(.noQuorum),
+            now - (alarms.onset(of: found) ?? now) < raft.timings.lease
+        {
+            // Each switchover, and each start of an agent, looks like this for a moment.
+            problem.isRoutineAtFirst = true
         }
         return problem
     }
@@ -181,6 +186,8 @@ extension Node {
         var (kind, text) = problem.knownKind?.ending(on: subject) ?? (.resolved, "\(problem.key) is over")
         if problem.isShared, problem.member != nil, document?.member(MemberID(subject)) == nil {
             text = "\(subject) was removed"
+        } else if problem.isOf(.sourceFails), !view.followsSource {
+            (kind, text) = (.resolved, "the cluster has left its source")
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the check \(problem.part ?? "") again")
         }

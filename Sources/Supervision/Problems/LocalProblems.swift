@@ -38,12 +38,21 @@ extension Node {
             found[found.count - 1].stage = refusal.reason
             if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
         }
+        if let stalledChecks { found.append(stalledChecks) }
         if let stuckWrites { found.append(stuckWrites) }
         if let slowDisk { found.append(slowDisk) }
         if let idleness, !found.contains(where: { $0.knownKind?.effects.contains(.memberDown) == true }) {
             found.append(idleness)
         }
         return found
+    }
+
+    private var stalledChecks: Problem? {
+        guard readiness.report != nil, !readiness.isProven(at: now), readinessPlan != nil else { return nil }
+        return Problem.alarm(
+            .workStalled, of: me.name, part: MemberCheck.readiness, "\(me): its readiness checks do not end",
+            remedy: "look there for a disk or a mount that hangs (dmesg)"
+        ).routine(for: Node.idlenessDelay)
     }
 
     /// This member could do its work and does not, for a reason that has no kind of its own.

@@ -45,6 +45,9 @@ extension StatusReport {
         for check in member.checks.failing {
             let lines = member.failingLines[check].map { ": \($0)" } ?? ""
             warn(.checkFails, part: check, ": check \(check) fails\(lines)", "checks")
+            if check == Supervision.Checks.Name.vm.rawValue, !lines.isEmpty {
+                found[found.count - 1].remedy = "reduce the load there, or enlarge the machine"
+            }
         }
         if member.pendingRestart {
             let names = member.pendingSettings.joined(separator: ", ")

@@ -92,7 +92,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .notReady: (.readyAgain, "\(subject) is ready again")
         case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
         case .writesStuck: (.writesAgain, "writes commit again")
-        case .diskSlow: (.diskSlowOver, "a switchover from \(subject) would no longer bring a faster disk")
+        case .diskSlow: (.diskSlowOver, "a switchover from \(subject) would bring no faster disk")
         case .clockDiffers: (.clockAgrees, "the clock of \(subject) is trusted again")
         case .archiveFails: (.archivesAgain, "WAL is archived again")
         case .backupDamaged: (.backupSoundAgain, "the newest backup has no damaged pages")

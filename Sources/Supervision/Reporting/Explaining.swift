@@ -150,7 +150,8 @@ extension Node {
         }.joined(separator: ", ")
         return .init(
             reason: "\(me) hears no majority of the voters; silent: \(list)",
-            remedy: "bring one of them back, or repair the network to it; writes then resume by themselves")
+            remedy: "bring one of them back, or repair the network to it; writes then resume by themselves"
+                + (raft.isForsaken ? ". If they are gone for good: `matriarch quorum force`" : ""))
     }
 
     /// The blockage when there is no leader, but a majority of the voters is reachable.

@@ -65,6 +65,9 @@ struct StatusView {
         for command in report.scheduled ?? [] {
             lines += screen.hang("\(command.text) at \(command.date)", behind: "Scheduled: ")
         }
+        if let reason = report.reason, report.problemList.isEmpty {
+            lines += screen.hang("\(report.node) waits: \(reason) [\(report.rule)]", behind: "")
+        }
         return lines + upgrade + backups
     }
 

@@ -160,20 +160,23 @@ final class Doctor {
 
     // MARK: the cluster
 
-    /// Collects the findings of all members, and reports those that did not answer.
+    /// Collects the findings of all reachable members, and reports those that did not answer.
     func examineCluster(_ done: @escaping ([Finding]) -> Void) {
         let zones = node.explanation().zoneFindings
-        peers.askAll(peers.others, PeerRequests.clock, "") { [self] clocks in
+        let others = node.status().members.filter(\.reachable).map { MemberID($0.name) }.filter {
+            $0 != node.me
+        }
+        peers.askAll(others, PeerRequests.clock, "") { [self] clocks in
             let drift = Doctor.clockFindings(clocks, beside: node.configuration.nodeName)
             examineNode { [peers] mine in
-                peers.askAll(peers.others, PeerRequests.findings, "", within: Doctor.timeout + .seconds(1)) {
-                    let others = Doctor.findings(in: $0)
+                peers.askAll(others, PeerRequests.findings, "", within: Doctor.timeout + .seconds(1)) {
+                    let theirs = Doctor.findings(in: $0)
                     let untimed = $0.all.map(\.member).filter { clocks[$0] == nil }.map {
                         Finding(
                             .note, "clock", "its clock was not compared: no answer came in time",
                             node: $0.name)
                     }
-                    done(zones + drift + untimed + mine + others)
+                    done(zones + drift + untimed + mine + theirs)
                 }
             }
         }

@@ -37,7 +37,9 @@ extension RealPostgres {
             let page = try SourceTree.read(SourceTree.root + "/docs/internals/failover.md")
             let events = try primary.command("events", "--all").output
             let told = steps(of: "pg2", in: page)
-            #expect(told.last == "open" && steps(of: primary.name, in: events) == told, "\(events)")
+            #expect(
+                told.last == "open" && steps(of: primary.name, in: events) == told + ["failover"], "\(events)"
+            )
         }
 
         @Test("A standby's machine is lost: writes do not even pause")

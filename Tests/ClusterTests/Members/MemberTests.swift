@@ -90,7 +90,7 @@ extension RealPostgres {
                     try before.view().members.allSatisfy(\.pendingRestart)
                 }
                 let told = try before.command("status").output
-                #expect(told.contains("\(before.name): shared_buffers waits for"), "\(told)")
+                #expect(told.contains("\(before.name): restart pending for shared_buffers"), "\(told)")
                 let outcome = try before.command(["restart", "--rolling"], within: .seconds(180))
                 #expect(outcome.status == 0, "\(outcome.error)")
                 try cluster.until("nothing waits for a restart any more") {

@@ -125,8 +125,8 @@ extension RealPostgres {
             for node in cluster.nodes + cluster.spares { try node.start() }
             let text = try hear("alarm wraparound", pager, cluster)
             #expect(text.contains("pg_drop_replication_slot('forgotten')"), "\(text)")
-            #expect(try first.get("/metrics").body.contains(#/matriarch_xid_age\{.*\} 21444\d{5}\n/#))
             try cluster.until(.counted(2), within: Arena.timeout)
+            #expect(try first.get("/metrics").body.contains(#/matriarch_xid_age\{.*\} 21444\d{5}\n/#))
             let doctor = try standby.command("doctor").output
             #expect(doctor.contains("forgotten") && !doctor.contains("template0"), "\(doctor)")
 
