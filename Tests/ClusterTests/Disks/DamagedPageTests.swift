@@ -57,7 +57,7 @@ extension RealPostgres {
             try standby.losePower()
             try standby.returnPower()
             try cluster.until("the new agent knows it") {
-                standby.log().ranges(of: "public.treasure").count > 1
+                try standby.command("checks", standby.name).output.contains("public.treasure")
             }
             try cluster.until(.replica(standby.name))
             try primary.expectEverywhere("public.treasure", of: standby)

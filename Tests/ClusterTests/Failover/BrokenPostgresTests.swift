@@ -26,7 +26,9 @@ extension RealPostgres {
                     try cluster.until(cluster.bearsALoss, within: Arena.timeout)
                 }
                 #expect(try last.view().term == term)
-                #expect(try last.order("events").output.contains("failover-loop: Postgres crashed on 3"))
+                #expect(
+                    try last.order("events").output.contains(
+                        "failover-loop: \(last.name): Postgres crashed on 3"))
                 #expect(try last.order("status").output.contains("3 primaries in a row"))
 
                 // The loss of a machine is another matter.

@@ -36,9 +36,16 @@ struct ChecksumCheck {
     ) {
         let instance = postmaster.instance
         var databases: [String: String]?
+        var failure = session == nil ? "it takes no session" : nil
+        defer {
+            if let failure, !lacksChecksums {
+                report.passed.removeAll { $0.check == .checksums }
+                report.unproven.append((.checksums, "Postgres can't be asked for its failures: \(failure)"))
+            }
+        }
         do throws(PostgresError) {
             if let session { databases = try ask(session, under: postmaster) }
-        } catch { warning.log("Postgres can't be asked for checksum failures", [("error", "\(error)")]) }
+        } catch { failure = error.firstSentence }
         if lacksChecksums { return }
         DamageRecord.suspect(plan.suspectFiles.filter { !heard.contains($0) }, at: instance)
         heard = plan.suspectFiles
