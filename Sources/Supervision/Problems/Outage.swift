@@ -56,7 +56,8 @@ extension Node {
         guard let passed = health.writes.passed ?? leadership?.primary.openedAt,
             health.writes.hasFailed || now - passed > WriteTrail.halfLook * 3
         else { return nil }
-        return min(now, passed + WriteTrail.halfLook)
+        // They stopped within a second after that, and clients need a moment to come back.
+        return passed
     }
 
     /// Called before each event, which may close the primary.

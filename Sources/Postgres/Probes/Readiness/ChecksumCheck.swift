@@ -39,7 +39,6 @@ struct ChecksumCheck {
         var failure = session == nil ? "it takes no session" : nil
         defer {
             if let failure, !lacksChecksums {
-                report.passed.removeAll { $0.check == .checksums }
                 report.unproven.append((.checksums, "Postgres can't be asked for its failures: \(failure)"))
             }
         }
