@@ -99,14 +99,14 @@ import Testing
     @Test func aClusterIsWholeWhenEveryMemberDoesItsWork() {
         var report = Self.report
         for index in 0..<3 { report.members[index].serving = true }
-        #expect(StatusCommand.faults(of: report) == ["pg3 is unreachable"])
+        var causes: [String] { report.shortcomings().map(\.key.description) }
+        #expect(causes == ["member-lost/pg3"] && report.shortcomings(of: "pg2") == [])
         report.members.removeLast()
-        #expect(StatusCommand.faults(of: report) == [])
-        (report.writable, report.members[0].state, report.members[2].serving) = (false, .cloning, false)
-        #expect(
-            StatusCommand.faults(of: report) == [
-                "the cluster is not writable", "ams1 is in state cloning", "pg2 is not streaming",
-            ])
+        #expect(causes == [])
+        (report.members[0].state, report.members[2].serving) = (.cloning, false)
+        #expect(report.shortcomings().map(\.cause) == ["ams1 is in state cloning", "pg2 is not streaming"])
+        report.writable = false
+        #expect(causes == ["no-writes"])
     }
 
     @Test func aWaitForAFailoverGivesEachReasonOnceAndAReminder() {

@@ -7,8 +7,13 @@ import Testing
 
 /// What the hook hears (docs/internals/problems.md).
 @Suite struct AlarmTests {
-    private func whole(_ size: Int = 3, seed: UInt64 = 1) throws -> (Cluster, MemberID, [MemberID]) {
-        let cluster = Cluster(size, seed: seed) { $0.synchronousMode = .automatic }
+    private func whole(_ size: Int = 3, seed: UInt64 = 1, _ change: (inout Options) -> Void = { _ in })
+        throws -> (Cluster, MemberID, [MemberID])
+    {
+        let cluster = Cluster(size, seed: seed) { options in
+            options.synchronousMode = .automatic
+            change(&options)
+        }
         expectWhole(cluster, within: .seconds(120))
         cluster.run(for: .seconds(10))
         cluster.forgetGaps()
@@ -152,6 +157,23 @@ import Testing
         #expect(cluster.calls.sorted() == ids.map { "alarm \($0)" } + ids.map { "resolved \($0)" })
     }
 
+    @Test(arguments: [true, false]) func aStopThatHangsIsAnAlarm(ofPrimary: Bool) throws {
+        let (cluster, primary, others) = try whole()
+        let member = ofPrimary ? primary : others[0]
+        cluster.hangStorage(member)
+        cluster.ask(.stop, of: member)
+        cluster.run(for: .seconds(60))
+        #expect(cluster.calls.contains("alarm postgres-hung/\(member)"), "\(cluster.calls)")
+    }
+
+    @Test func aStandbyWithoutItsGuardIsDown() throws {
+        let (cluster, _, others) = try whole()
+        let machine = try #require(cluster.world.machine(others[0]))
+        machine.guardian.die()
+        cluster.run(for: .seconds(60))
+        #expect(cluster.calls == ["alarm member-down/\(others[0])"])
+    }
+
     @Test func noMomentOfASwitchoverShowsAnAlarm() throws {
         let (cluster, primary, others) = try whole()
         cluster.switchover(to: others[0], at: primary)
@@ -161,17 +183,18 @@ import Testing
         #expect(shown == nil && cluster.primary == others[0] && cluster.calls == [])
     }
 
-    @Test func aMembersOwnAlarmOutlivesItsAgent() throws {
-        let (cluster, primary, others) = try whole()
+    @Test(arguments: [10, 60]) func aMembersOwnAlarmOutlivesItsAgent(hangTimeout: Int) throws {
+        let (cluster, primary, others) = try whole { $0.hangTimeout = .seconds(hangTimeout) }
         cluster.hangPostmaster(others[0])
-        cluster.run(for: .seconds(30))
+        cluster.run(for: .seconds(hangTimeout + 20))
         cluster.killAgent(others[0])
         cluster.startAgent(others[0])
-        cluster.run(for: .seconds(25))
+        cluster.run(for: .seconds(hangTimeout + 35))
         #expect(cluster.explanation(by: primary)?.alarms?.map(\.kind) == ["postgres-hung"])
         cluster.killPostmaster(others[0])
         settle(cluster)
-        #expect(cluster.calls == ["alarm postgres-hung/\(others[0])", "resolved postgres-hung/\(others[0])"])
+        let calls = cluster.calls.filter { !$0.contains("member-down") }
+        #expect(calls == ["alarm postgres-hung/\(others[0])", "resolved postgres-hung/\(others[0])"])
     }
 }
 

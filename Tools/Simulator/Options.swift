@@ -111,6 +111,8 @@ public struct Options: Hashable, Sendable {
     public var deadMemberRemoval: Duration?
     /// Whether a primary that hangs hands over though that may cost writes.
     public var hangFailover = false
+    /// Nil for the default.
+    public var hangTimeout: Duration?
     /// The guards tell when killed processes only wait for the kernel. Those of release 0.2 do not.
     public var guardsTellDoom = true
     /// `lease_expiry = suspend`.

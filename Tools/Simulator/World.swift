@@ -113,6 +113,7 @@ final class World {
         (settings.freshKey, settings.initial.tls) = ("key of \(id)", options.beginsWithTLS)
         settings.drainTimeout = .milliseconds(300)
         settings.hangFailover = options.hangFailover
+        if let timeout = options.hangTimeout { settings.hangTimeout = timeout }
         settings.initial.mode = options.synchronousMode
         settings.initial.suspendsPrimary = options.suspendsPrimary
         settings.syncDrop = options.syncDrop

@@ -1,4 +1,6 @@
 # Alerts for Prometheus. What each metric says: docs/operate/metrics.md. Tested by `promtool test rules`.
+# matriarch_problem is the agents' own list, so a cause raises one alert and its consequences none. The other rules
+# compare nodes, or look further ahead than an alarm does.
 groups:
   - name: matriarch
     rules:
@@ -15,14 +17,17 @@ groups:
           description: "`matriarch alarms` has the cause and the remedy."
 
       - alert: MatriarchDiskReadOnly
-        expr: max by (cluster) (matriarch_disk_read_only) == 1
+        expr: max by (cluster) (matriarch_problem{kind="disk-read-only"})
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.cluster }} refuses writes, because its disks are nearly full"
           description: "Enlarge the disks, or drop data. `matriarch events` says what takes the space."
 
       - alert: MatriarchNoWrites
-        expr: max by (cluster) (matriarch_writable) == 0 unless max by (cluster) (matriarch_source_following)
+        # A node that is cut off has lost its quorum while the others write.
+        expr: >-
+          max by (cluster) (matriarch_problem{kind=~"no-writes|no-quorum"})
+          unless max by (cluster) (matriarch_writable == 1 or matriarch_source_following == 1)
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -65,7 +70,7 @@ groups:
           description: "Bring back the members that `matriarch status` shows as unreachable."
 
       - alert: MatriarchSourceLost
-        expr: max by (cluster) (matriarch_source_following) == 0
+        expr: max by (cluster) (matriarch_problem{kind="source-fails"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -73,16 +78,15 @@ groups:
           description: "`matriarch status` on any of its nodes says why."
 
       - alert: MatriarchMemberMissing
-        expr: max by (cluster, member) (matriarch_member_serving) == 0
-          unless on (cluster, member) (matriarch_problem{severity="alarm"} or matriarch_problem{kind="member-stopped"})
+        expr: max by (cluster, member) (matriarch_problem{severity="warning", kind=~"member-(lost|down|state)"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.member }} neither takes writes nor streams"
+          summary: "{{ $labels.member }} is away, or does not work as it should"
           description: "`matriarch status` says what it does; `matriarch member remove` if it never comes back."
 
       - alert: MatriarchMemberNotReady
-        expr: max by (cluster, member) (matriarch_member_ready) == 0 and max by (cluster, member) (matriarch_member_serving) == 1
+        expr: max by (cluster, member) (matriarch_problem{kind="not-ready"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -90,8 +94,7 @@ groups:
           description: "`matriarch checks` has Postgres' error and the remedy."
 
       - alert: MatriarchStandbyFarBehind
-        expr: max by (cluster, member) (matriarch_member_lag_bytes) > 64 * 1024 * 1024
-          unless on (cluster, member) matriarch_problem{kind=~"kept-behind|member-lost|member-stopped"}
+        expr: max by (cluster, member) (matriarch_member_lag_bytes) and on (cluster, member) matriarch_problem{kind="lag"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -99,7 +102,9 @@ groups:
           description: "With this replication lag it takes over late or not at all. Check its long queries, its disk and the network."
 
       - alert: MatriarchCheckFails
-        expr: matriarch_check_passing == 0
+        expr: >-
+          matriarch_check_passing == 0 and on (cluster, node)
+          label_replace(matriarch_problem{kind="check-fails"}, "node", "$1", "member", "(.*)")
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -107,8 +112,9 @@ groups:
           description: "http://{{ $labels.instance }}/flycheck/{{ $labels.check }} shows the failing line."
 
       - alert: MatriarchDiskFilling
-        # Ten points below the default of disk_read_only_at.
-        expr: matriarch_disk_used_ratio >= 0.85
+        expr: >-
+          matriarch_disk_used_ratio and on (cluster, node)
+          label_replace(matriarch_problem{kind="disk-filling"}, "node", "$1", "member", "(.*)")
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -133,7 +139,7 @@ groups:
 
       # Backups.
       - alert: MatriarchArchiveFails
-        expr: max by (cluster) (matriarch_archive_failing) == 1
+        expr: max by (cluster) (matriarch_problem{kind="archive-fails"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -141,7 +147,7 @@ groups:
           description: "New writes cannot be restored, and pg_wal grows. `matriarch doctor` has the error."
 
       - alert: MatriarchArchiveGap
-        expr: max by (cluster) (matriarch_archive_gap) == 1
+        expr: max by (cluster) (matriarch_problem{kind="archive-gap"})
         for: 15m
         labels: {severity: critical}
         annotations:
@@ -149,7 +155,7 @@ groups:
           description: "No restore reaches the present until a new backup is complete: `matriarch backup list`."
 
       - alert: MatriarchBackupFails
-        expr: max by (cluster) (matriarch_backup_failing) == 1
+        expr: max by (cluster) (matriarch_problem{kind="backup-fails"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -157,7 +163,7 @@ groups:
           description: "`matriarch doctor` has the error. The primary keeps trying."
 
       - alert: MatriarchBackupOld
-        expr: max by (cluster) (matriarch_backup_overdue) == 1
+        expr: max by (cluster) (matriarch_problem{kind="backup-old"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -165,7 +171,7 @@ groups:
           description: "`matriarch backup list`, then `matriarch backup create`."
 
       - alert: MatriarchBackupDamaged
-        expr: max by (cluster) (matriarch_backup_damaged) == 1
+        expr: max by (cluster) (matriarch_problem{kind="backup-damaged"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -173,7 +179,7 @@ groups:
           description: "Repair what `matriarch checks` names, then run `matriarch backup create`."
 
       - alert: MatriarchRestoreTestFailed
-        expr: max by (cluster) (matriarch_backup_verify_failed) == 1
+        expr: max by (cluster) (matriarch_problem{kind="verify-fails"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -189,7 +195,7 @@ groups:
           description: "`matriarch events` has the cause of each change."
 
       - alert: MatriarchForgottenPause
-        expr: max by (cluster) (matriarch_paused) == 1
+        expr: max by (cluster) (matriarch_problem{kind="paused"})
         for: 12h
         labels: {severity: warning}
         annotations:

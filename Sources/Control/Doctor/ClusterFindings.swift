@@ -14,17 +14,7 @@ extension StatusReport {
     public func findings(beside examined: [Finding], checks: [MemberCheck]) -> [Finding] {
         var status = self
         let listed = problemList.unfolded
-        let fresh = members.flatMap { member in
-            let faults = checks.compactMap { check -> ReadinessFault? in
-                guard check.node == member.name, check.group == MemberCheck.readiness, check.isFailing else {
-                    return nil
-                }
-                return ReadinessCheck(rawValue: check.name).map {
-                    .init($0, check.text, remedy: check.remedy ?? "")
-                }
-            }
-            return Problem.of(faults, on: member.name)
-        }
+        let fresh = members.flatMap { Problem.of(checks.faults(of: $0.name), on: $0.name) }
         status.problems = problemList + fresh.filter { new in !listed.contains { $0.key == new.key } }
         let known = listed.map(Finding.init).filter { ["clock", "disk", "certificate"].contains($0.subject) }
         let absent = members.filter { !$0.reachable }.map(\.name)

@@ -19,6 +19,8 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public var gap: String?
     /// Why the last backup failed, or the repository can't be read.
     public var failure: String?
+    /// While `failure` is that of a backup: its type, so that the next primary takes it again.
+    public var failedType: String?
     /// Which backup is older than the schedule allows.
     public var overdue: String?
     /// The newest backup has damaged pages.
@@ -32,6 +34,7 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         case restorableFrom = "restorable_from"
         case gap
         case failure
+        case failedType = "failed_type"
         case overdue
         case damage
         case foreignTimelines = "foreign_timelines"

@@ -7,6 +7,12 @@ extension Node {
     /// A new agent, or a new primary, has found a lasting fault again by then.
     private static let settlingTime = Duration.seconds(20)
     private static let repairTime = Duration.seconds(45)
+    /// An ordinary stop is over by then. What its agent raised might not reach the other members.
+    static let stoppingTime = Duration.seconds(10)
+    /// The other problems of a member that is being stopped only follow from the stop.
+    private static let stopObstacles: [ProblemKind] = [
+        .walSpaceLow, .postgresHung, .stateUnwritten, .workStalled,
+    ]
     /// Each heartbeat carries them.
     private static let reportLimit = 8
 
@@ -96,7 +102,7 @@ extension Node {
         let status = unjudgedStatus(at: now)
         let found = found(in: status)
         alarms.surveyed(found, speaks: speaksForCluster(status), isInService: status.isInService, at: now)
-        guard !isStopping else { return }
+        if isStopping, now - (requests.stoppingSince ?? now) < Node.stoppingTime { return }
         for raised in alarms.raised where isMine(raised.problem) {
             if found.contains(where: { $0.key == raised.problem.key }) { continue }
             if isOver(raised, status) { recordEnd(of: raised) }
@@ -106,18 +112,16 @@ extension Node {
                 && alarms.entry(problem.key).map { $0.problem.stage != problem.stage } ?? true
         }
         guard !due.isEmpty else { return }
-        let roots = found.map(dated).folded()
+        let list = found.map(dated)
+        let roots = list.folded()
         for problem in due {
-            let root = roots.first { $0.key == problem.key }
             // Programs may wait for the other kinds, whatever their cause.
-            if root == nil, problem.isOf(.memberDown) || problem.isOf(.vacuumHeld),
-                roots.contains(where: { cause in
-                    cause.consequences.contains { $0.key == problem.key } && !cause.isOf(.memberStopped)
-                })
+            if problem.isOf(.memberDown) || problem.isOf(.vacuumHeld),
+                list.contains(where: { $0.severity == .alarm && $0.explains(problem) })
             {
                 continue
             }
-            recordBeginning(of: dated(problem), text: (root ?? problem).text)
+            recordBeginning(of: dated(problem), text: (roots.first { $0.key == problem.key } ?? problem).text)
         }
     }
 
@@ -131,7 +135,10 @@ extension Node {
 
     /// A new speaker first waits for the others' reports and shared alarms.
     private func isMine(_ problem: Problem) -> Bool {
-        guard problem.isShared else { return problem.member == me.name }
+        guard problem.isShared else {
+            return problem.member == me.name
+                && (!isStopping || Node.stopObstacles.contains(where: problem.isOf))
+        }
         return alarms.speakingSince.map { isAlone || now - $0 >= raft.timings.heartbeat * 4 } ?? false
     }
 
@@ -165,7 +172,9 @@ extension Node {
         case .diskFilling: return health.report != nil && !space.isFilling
         case .walSpaceLow: return health.report != nil
         case .joinRefused: return isInCluster
-        case .postgresHung: return isKnown && (freshHealth != nil || health.report?.isCalm != false)
+        case .postgresHung:
+            let isTimed = !raised.isInherited || now - startedAt >= settings.hangTimeout + Node.settlingTime
+            return isTimed && (freshHealth != nil || health.report?.isCalm != false)
         default: return isKnown
         }
     }

@@ -22,7 +22,7 @@ extension StatusReport {
     /// Whether the cluster does what it is for.
     public var isInService: Bool { writable || followsSource }
 
-    private var outageProblems: [Problem] {
+    var outageProblems: [Problem] {
         let full = readOnly.map {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
@@ -61,7 +61,8 @@ extension StatusReport {
             .noWrites, "clients can't write\(why)", remedy: remedy, after: Self.outageDelay)
         guard let head = members.first(where: { $0.name == leader }) else { return problem }
         if upgrade?.phase.holdsClients == true { return problem.routine(for: nil) }
-        let isPlanned = switchoverTo != nil || systemIdentifier == nil || head.plannedWork == .restart
+        let isPlanned =
+            switchoverTo != nil || systemIdentifier == nil || [.restart, .stop].contains(head.plannedWork)
         return isPlanned ? problem.routine(for: Self.plannedOutageDelay) : problem
     }
 

@@ -6,7 +6,7 @@ extension Problem {
         knownKind.flatMap(ProblemKind.allCases.firstIndex) ?? ProblemKind.allCases.count
     }
 
-    fileprivate func explains(_ other: Problem) -> Bool {
+    func explains(_ other: Problem) -> Bool {
         guard let effect = other.knownKind, kind != other.kind, knownKind?.effects.contains(effect) == true
         else { return false }
         if other.part == Checks.Name.vm.rawValue, effect == .checkFails { return false }
@@ -19,6 +19,11 @@ extension Problem {
         return member == other.member || other.absentees?.contains(member) == true
     }
 
+    /// Directly, or through one of its consequences.
+    func accounts(for other: Problem) -> Bool {
+        explains(other) || consequences.contains { $0.explains(other) }
+    }
+
     /// The checks that fail when Postgres can't do its present work. The others look ahead.
     private static let disabling: [ReadinessCheck] = [.login, .tls, .rules, .space, .replication, .replay]
 }
@@ -28,10 +33,7 @@ extension [Problem] {
     func folded() -> [Problem] {
         var roots: [Problem] = []
         for (_, problem) in map({ ($0.rank, $0) }).sorted(by: { $0.0 < $1.0 }) {
-            let cause = roots.firstIndex { root in
-                root.explains(problem) || root.consequences.contains { $0.explains(problem) }
-            }
-            guard let cause else {
+            guard let cause = roots.firstIndex(where: { $0.accounts(for: problem) }) else {
                 roots.append(problem)
                 continue
             }

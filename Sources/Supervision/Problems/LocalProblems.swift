@@ -39,6 +39,7 @@ extension Node {
             if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
         }
         if let stalledChecks { found.append(stalledChecks) }
+        if let stalledStop { found.append(stalledStop) }
         if let stuckWrites { found.append(stuckWrites) }
         if let slowDisk { found.append(slowDisk) }
         if let idleness, !found.contains(where: { $0.knownKind?.effects.contains(.memberDown) == true }) {
@@ -55,9 +56,20 @@ extension Node {
         ).routine(for: Node.idlenessDelay)
     }
 
+    private var stalledStop: Problem? {
+        guard let since = requests.stoppingSince,
+            now - max(since, ruleSince) > settings.drainTimeout + settings.stopTimeout, !isProgressing
+        else { return nil }
+        return Problem.alarm(
+            .workStalled, of: me.name, part: PlannedWork.stop.rawValue,
+            "\(me): its stop does not end: \(decision.reason ?? postgresCondition)",
+            remedy: "look there for a disk that hangs (dmesg), and for processes in state D"
+        ).routine(for: Node.stoppingTime)
+    }
+
     /// This member could do its work and does not, for a reason that has no kind of its own.
     private var idleness: Problem? {
-        guard fence.report == nil || !isStreaming && !isLeader, !view.isWitness, isInCluster,
+        guard fence.report == nil || !isStreaming && !isLeader, !view.isWitness, isInCluster, !isStopping,
             freshBeacon?.isSource == true, !isProgressing, !isKeptBehind, !isWorkingOffDelay, !isReserve,
             view.upgrade?.phase.holdsClients != true
         else { return nil }

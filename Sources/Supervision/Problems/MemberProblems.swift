@@ -12,7 +12,7 @@ extension StatusReport {
             + [lag(of: member), unfollowedTag(of: member)].compactMap { $0 }
     }
 
-    private func absence(of member: Line) -> Problem {
+    func absence(of member: Line) -> Problem {
         let name = member.name
         var problem = Problem.alarm(
             .memberLost, of: name, "\(name) is unreachable: its machine, its agent or its network is down",
@@ -93,7 +93,12 @@ extension StatusReport {
 extension Problem {
     /// One for each check that fails, except for those whose failure is a problem of another kind.
     public static func of(_ all: [ReadinessFault], on member: String) -> [Problem] {
-        let faults = all.filter { ![.agent, .role, .pending, .postgres, .state].contains(where: $0.isOf) }
+        of(
+            each: all.filter { ![.agent, .role, .pending, .postgres, .state].contains(where: $0.isOf) },
+            on: member)
+    }
+
+    static func of(each faults: [ReadinessFault], on member: String) -> [Problem] {
         var found: [Problem] = []
         for fault in faults where !found.contains(where: { $0.part == fault.check }) {
             let reasons = faults.filter { $0.check == fault.check }.map(\.reason).joined(separator: "; ")

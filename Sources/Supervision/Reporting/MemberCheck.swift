@@ -98,16 +98,25 @@ extension MemberReport {
     func readinessFaults(of member: MemberID) -> [ReadinessFault] {
         var faults = notReady ?? []
         for index in faults.indices { (faults[index].barsClients, faults[index].restartRepairs) = (nil, nil) }
-        let detail = reason.map { ": \($0)" } ?? ""
-        if state != .started || !serving {
-            let duty = role == .replica ? "streaming" : "serving"
-            let what = state != .started ? "in state \(state.rawValue)" : "not \(duty)"
-            let remedy = "`matriarch explain \(member)`"
-            faults.append(ReadinessFault(.role, "\(member) is \(what)\(detail)", remedy: remedy))
+        if let idleness = ReadinessFault(
+            idle: member.name, state: state, role: role, isServing: serving, reason: reason)
+        {
+            faults.append(idleness)
         } else if isProven == false {
             let reason = "the readiness of \(member) has not been tried since Postgres or the agent started"
             faults.append(ReadinessFault(.pending, reason, remedy: "`matriarch checks \(member) --now`"))
         }
         return faults
+    }
+}
+
+extension ReadinessFault {
+    /// Nil for a member that does the work of its role.
+    init?(idle member: String, state: MemberState, role: MemberRole, isServing: Bool, reason: String?) {
+        if state == .started, isServing { return nil }
+        let duty = role == .replica ? "streaming" : "serving"
+        let what = state != .started ? "in state \(state.rawValue)" : "not \(duty)"
+        let detail = reason.map { ": \($0)" } ?? ""
+        self.init(.role, "\(member) is \(what)\(detail)", remedy: "`matriarch explain \(member)`")
     }
 }

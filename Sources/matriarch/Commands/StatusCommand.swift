@@ -25,17 +25,14 @@ struct StatusCommand: Subcommand {
             StandardOutput.write(json: json)
             if !invocation.has(.check) { return .done }
         }
-        guard var report = reply.value else { return reply.failed() }
+        guard let report = reply.value else { return reply.failed() }
         guard isKnown(in: report) else { return .refused }
         if !invocation.wantsJSON { StandardOutput.write(lines: lines(report, .current)) }
-        if let member = report.members.first(where: { $0.name == node }) {
-            if invocation.wantsJSON { StandardOutput.write(jsonOf: member) }
-            report.members = [member]
-        } else {
-            report.members.removeAll { $0.role == .proxy && !$0.reachable }
+        if invocation.wantsJSON, let member = report.members.first(where: { $0.name == node }) {
+            StandardOutput.write(jsonOf: member)
         }
-        let faults = invocation.has(.check) ? StatusCommand.faults(of: report, proofs) : []
-        for fault in faults { warn("\(fault)") }
+        let faults = invocation.has(.check) ? report.shortcomings(of: node, checks: proofs) : []
+        for fault in faults { warn(fault.cause) }
         return faults.isEmpty ? .done : .refused
     }
 
@@ -52,30 +49,6 @@ struct StatusCommand: Subcommand {
         guard let node, !names.contains(node) else { return true }
         warn(notAMember(node, of: names))
         return false
-    }
-
-    /// Why the cluster is not writable and whole, as the help of `--check` defines it.
-    ///
-    /// - Parameter proofs: the members' own checks, which are newer than their lines in the status.
-    static func faults(of report: StatusReport, _ proofs: [MemberCheck]? = nil) -> [String] {
-        let why = report.blockage.map { ": \($0.reason)" } ?? ""
-        return
-            (report.isInService
-            ? [] : [report.sourceSummary ?? "the cluster is not writable\(why)"])
-            + (report.readOnly.map { ["applications' writes are refused, since \($0)"] } ?? [])
-            + report.members.flatMap { member -> [String] in
-                guard member.reachable else { return ["\(member.name) is unreachable"] }
-                let reason = member.reason.map { ": \($0)" } ?? ""
-                if member.state != .started {
-                    return ["\(member.name) is in state \(member.state.rawValue)\(reason)"]
-                }
-                let duty = member.role == .replica ? "streaming" : "serving"
-                guard member.serving else { return ["\(member.name) is not \(duty)\(reason)"] }
-                let failing = (proofs ?? member.notReady.map { MemberCheck(node: member.name, $0) }).filter {
-                    $0.node == member.name && $0.group == MemberCheck.readiness && $0.isFailing
-                }
-                return failing.map { "\(member.name) is not ready: \($0.text)" }
-            }
     }
 
     private func lines(_ report: StatusReport, _ screen: Screen) -> [String] {

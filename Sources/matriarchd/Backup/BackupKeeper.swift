@@ -43,7 +43,7 @@ final class BackupKeeper {
         var failedReadings = 0
         /// Whether former primaries' WAL had been archived when the catalog was read.
         var wasPastFork = false
-        var backupFailure: String?
+        var backupFailure: (kind: BackupCatalog.Kind, text: String)?
         var readingFailure: String?
         var noteFailure: String?
         /// Why WAL goes to the other repository only.
@@ -106,7 +106,13 @@ final class BackupKeeper {
             Log.notice("the running backup is broken off, and will be taken up again")
         }
         for job in [backup, reading, looking, noting] { job?.cancel() }
+        // A new policy may be the repair, but a new primary or agent is none.
+        let former = primaryState == nil ? node.document?.backups(rank)?.record : nil
         primaryState = policy.map { PrimaryState(policy: $0) }
+        if let kind = former?.failedType.flatMap(BackupCatalog.Kind.init), let text = former?.failure {
+            primaryState?.backupFailure = (kind, text)
+            primaryState?.planner.failed(kind, at: Self.now)
+        }
         wake(in: 0)
     }
 
@@ -196,13 +202,14 @@ final class BackupKeeper {
         if !primaryState.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
         // The document cuts a longer text, and the two would differ for ever.
         let failures = [
-            primaryState.pushFailure, primaryState.backupFailure, primaryState.readingFailure,
+            primaryState.pushFailure, primaryState.backupFailure?.text, primaryState.readingFailure,
             primaryState.noteFailure, clock.trouble.map { "backups wait: " + $0 },
         ]
         record.failure =
             failures.compactMap(\.self).first.map {
                 String(decoding: $0.utf8.prefix(BackupRecord.mostTextBytes - 4), as: UTF8.self)
             }
+        record.failedType = primaryState.pushFailure == nil ? primaryState.backupFailure?.kind.rawValue : nil
         record.overdue =
             if let now = clock.now { primaryState.policy.schedule.overdue(record, at: now) } else {
                 old?.overdue
@@ -407,7 +414,8 @@ final class BackupKeeper {
         case .failure(let error):
             Log.warning("the backup failed", [("type", attempt.due.kind.rawValue), ("error", "\(error)")])
             primaryState.planner.failed(attempt.due.kind, at: Self.now)
-            (primaryState.attempt, primaryState.backupFailure) = (nil, "the last backup failed: \(error)")
+            primaryState.backupFailure = (attempt.due.kind, "the last backup failed: \(error)")
+            primaryState.attempt = nil
             var progress = BackupProgress(.failed)
             progress.failure = "\(error)"
             conclude(attempt.tickets, progress)

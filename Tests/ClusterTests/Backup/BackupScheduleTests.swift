@@ -146,6 +146,12 @@ extension RealPostgres {
                 try trial.writesGoOn()
                 #expect(try BackupList(on: standby).backups.map(\.restorable) == [true])
 
+                try primary.order("switchover", "--to", standby.name)
+                try cluster.until("the next primary has tried it too", within: Arena.timeout) {
+                    standby.log().contains("the backup failed")
+                }
+                #expect(!standby.log().contains("event=backup-fails"))
+                #expect(!standby.log().contains("the alarm backup-fails"))
                 try disk.makeRoom()
                 try cluster.until("the backup is taken again by itself", within: Arena.timeout) {
                     try standby.shows("backup_failing", 0)

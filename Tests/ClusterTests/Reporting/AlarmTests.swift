@@ -106,6 +106,32 @@ extension RealPostgres {
             }
         }
 
+        @Test("Old multixact IDs are an alarm until they are frozen", .tags(.slow))
+        func multixacts() throws {
+            let cluster = try Arena.makeCluster(nodes: 1, lease: Arena.longLease)
+            defer { _ = try? cluster.destroy() }
+            let (pager, node) = (try Pager(of: cluster), cluster.nodes[0])
+            try cluster.start()
+            try cluster.untilCheckPasses()
+            try node.order("config", "set", "max_prepared_transactions=1", "autovacuum_naptime=1s")
+            try node.order("restart")
+            _ = try node.value("create table t (a int)", "begin; lock table t; prepare transaction 'held'")
+            try node.stop()
+            // A segment of offsets has 32 pages.
+            let (next, perSegment) = (1_500_000_001, ChosenPostgres.major < 19 ? 65536 : 32768)
+            let segment = String(next / perSegment, radix: 16, uppercase: true)
+            for words in [
+                [node.postgresBin + "/pg_resetwal", "-m", "\(next),1", node.dataDirectory],
+                ["truncate", "-s", "256K", "\(node.dataDirectory)/pg_multixact/offsets/\(segment)"],
+            ] {
+                try Tool.run(Machine().asPostgres + words)
+            }
+            try node.start()
+            #expect(try hear("alarm wraparound", pager, cluster).contains("multixact IDs are left"))
+            _ = try node.value("rollback prepared 'held'")
+            _ = try hear("resolved wraparound", pager, cluster)
+        }
+
         @Test(
             "A forgotten slot is named before the wraparound, and the primary opens at the limit",
             .tags(.slow))

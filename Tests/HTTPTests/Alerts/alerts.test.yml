@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'matriarch_writable{cluster="main",node="pg1",instance="a"}', values: '1x20 0x200'}
       - {series: 'matriarch_writable{cluster="main",node="pg2",instance="b"}', values: '0x20 0 1x199'}
+      - {series: 'matriarch_problem{cluster="main",node="pg3",kind="no-quorum",member="pg3",severity="alarm"}', values: '_x22 1x198'}
       - {series: 'matriarch_up{cluster="main",node="pg1",instance="a"}', values: '1x220'}
       - {series: 'matriarch_quorum_margin{cluster="main",node="pg1",instance="a"}', values: '1x220'}
       - {series: 'matriarch_voters{cluster="main",node="pg1",instance="a"}', values: '3x220'}
@@ -23,6 +24,7 @@ tests:
     input_series:
       - {series: 'matriarch_writable{cluster="site",node="a"}', values: '0x80'}
       - {series: 'matriarch_source_following{cluster="site",node="a"}', values: '1x40 0x39'}
+      - {series: 'matriarch_problem{cluster="site",node="a",kind="source-fails",severity="alarm"}', values: '_x41 1x38'}
     alert_rule_test:
       - {eval_time: 9m, alertname: MatriarchSourceLost}
       - {eval_time: 19m, alertname: MatriarchNoWrites}
@@ -39,6 +41,7 @@ tests:
     input_series:
       - {series: 'matriarch_writable{cluster="lost",node="a"}', values: '1 0x40'}
       - {series: 'matriarch_writable{cluster="lost",node="b"}', values: '0x41'}
+      - {series: 'matriarch_problem{cluster="lost",node="a",kind="no-writes",severity="alarm"}', values: '_ 1x40'}
       - {series: 'matriarch_writable{cluster="twice",node="a"}', values: '1x41'}
       - {series: 'matriarch_writable{cluster="twice",node="b"}', values: '1x41'}
       - {series: 'matriarch_up{cluster="lost",node="a"}', values: '0x41'}
@@ -72,10 +75,9 @@ tests:
       - {series: 'matriarch_voters{cluster="main",node="pg1"}', values: '3x40'}
       - {series: 'matriarch_quorum_margin{cluster="lone",node="only"}', values: '0x40'}
       - {series: 'matriarch_voters{cluster="lone",node="only"}', values: '1x40'}
-      - {series: 'matriarch_member_serving{cluster="main",node="pg1",member="pg3"}', values: '0x40'}
-      - {series: 'matriarch_member_ready{cluster="main",node="pg1",member="pg3"}', values: '0x40'}
-      - {series: 'matriarch_member_serving{cluster="main",node="pg1",member="pg2"}', values: '1x40'}
-      - {series: 'matriarch_member_ready{cluster="main",node="pg1",member="pg2"}', values: '0x40'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="member-state",member="pg3",severity="warning"}', values: '1x40'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="not-ready",member="pg2",part="tls",severity="alarm"}', values: '1x40'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="lag",member="pg2",severity="warning"}', values: '1x40'}
       - {series: 'matriarch_member_lag_bytes{cluster="main",node="pg1",member="pg2"}', values: '134217728x40'}
       - {series: 'matriarch_takeovers_total{cluster="main",node="pg1",cause="leader-lost"}', values: '0+1x40'}
       - {series: 'pg_replication_slots_pg_wal_lsn_diff{slot_name="feed",server="s"}', values: '21474836480x40'}
@@ -93,7 +95,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: main, member: pg3}
             exp_annotations:
-              summary: "pg3 neither takes writes nor streams"
+              summary: "pg3 is away, or does not work as it should"
               description: "`matriarch status` says what it does; `matriarch member remove` if it never comes back."
       - eval_time: 20m
         alertname: MatriarchMemberNotReady

@@ -7,9 +7,11 @@ tests:
     input_series:
       - {series: 'matriarch_check_passing{cluster="main",node="pg1",instance="pg1:5500",check="vm"}', values: '0x200'}
       - {series: 'matriarch_wal_free_bytes{cluster="main",node="pg1"}', values: '1073741824x200'}
-      - {series: 'matriarch_paused{cluster="main",node="pg1"}', values: '1x200'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="paused",severity="warning"}', values: '1x200'}
+      - {series: 'matriarch_problem{cluster="main",node="pg2",kind="check-fails",member="pg1",part="vm",severity="warning"}', values: '1x200'}
+      - {series: 'matriarch_problem{cluster="main",node="pg2",kind="disk-filling",member="pg1",severity="alarm"}', values: '_x7 1x193'}
       - {series: 'matriarch_disk_used_ratio{cluster="main",node="pg1"}', values: '0.84x6 0.95x194'}
-      - {series: 'matriarch_disk_read_only{cluster="main",node="pg1"}', values: '0x6 1x194'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="disk-read-only",severity="alarm"}', values: '_x7 1x193'}
     alert_rule_test:
       - {eval_time: 30m, alertname: MatriarchDiskFilling}
       - {eval_time: 30m, alertname: MatriarchDiskReadOnly}
@@ -53,12 +55,12 @@ tests:
   - name: backups
     interval: 5m
     input_series:
-      - {series: 'matriarch_archive_failing{cluster="main",node="pg1"}', values: '0x4 1x20'}
-      - {series: 'matriarch_archive_gap{cluster="main",node="pg1"}', values: '0x4 1x20'}
-      - {series: 'matriarch_backup_failing{cluster="main",node="pg1"}', values: '0x4 1x20'}
-      - {series: 'matriarch_backup_overdue{cluster="main",node="pg1"}', values: '0x4 1x20'}
-      - {series: 'matriarch_backup_damaged{cluster="main",node="pg1"}', values: '0x4 1x20'}
-      - {series: 'matriarch_backup_verify_failed{cluster="main",node="pg1"}', values: '0x4 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="archive-fails",severity="alarm"}', values: '_x5 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="archive-gap",severity="alarm"}', values: '_x5 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="backup-fails",severity="alarm"}', values: '_x5 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="backup-old",severity="alarm"}', values: '_x5 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="backup-damaged",severity="alarm"}', values: '_x5 1x20'}
+      - {series: 'matriarch_problem{cluster="main",node="pg1",kind="verify-fails",severity="alarm"}', values: '_x5 1x20'}
     alert_rule_test:
       - {eval_time: 20m, alertname: MatriarchArchiveFails}
       - eval_time: 1h

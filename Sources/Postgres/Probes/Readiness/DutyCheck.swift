@@ -11,12 +11,14 @@ struct DutyCheck {
     let member: MemberID
     let instance: PostgresInstance
     let session: Connection
+    /// Of the pgBackRest that was last found new enough. Each round would otherwise run it twice.
+    var fitProgram: Files.Stamp?
 
     /// Each may be waited for twice, and `status --check` waits for the round.
     private static let timeout = Duration.seconds(2)
     private static let publisherLimit = 16
 
-    func run(_ report: inout ReadinessReport) {
+    mutating func run(_ report: inout ReadinessReport) {
         func attempt(_ check: ReadinessCheck, _ work: (inout ReadinessReport) throws -> Void) {
             do { try work(&report) } catch { report.unproven.append((check, "\(error)")) }
         }
@@ -45,7 +47,7 @@ struct DutyCheck {
         ).exit.isSuccess
     }
 
-    private func tryRepository(_ rank: RepositoryRank, _ report: inout ReadinessReport) throws {
+    private mutating func tryRepository(_ rank: RepositoryRank, _ report: inout ReadinessReport) throws {
         guard let repository = duties.repositories[rank] else { return }
         let (tool, place) = (PgBackRest(instance, stanza: repository.stanza, rank: rank), repository.location)
         let directory = "archive/\(repository.stanza)"
@@ -53,7 +55,9 @@ struct DutyCheck {
         do throws(BackupError) {
             let names = try tool.run(["repo-ls", directory], within: Self.timeout)
             if !names.contains("archive.info") { failure = "the cluster's archive is not there" }
-            try tool.checkVersion()
+            let program = Files.stamp(tool.program)
+            if program == nil || program != fitProgram { try tool.checkVersion() }
+            fitProgram = program
         } catch { failure = error.description }
         if failure == nil, repository.isDirectory, try !holds(#"test -w "$1""#, of: "\(place)/\(directory)") {
             failure = "it is not writable"

@@ -30,6 +30,7 @@ public final class ReadinessProbe: Sendable {
         var start = StartCheck()
         var checksums = ChecksumCheck()
         var workingSources: [MemberID] = []
+        var fitPgBackRest: Files.Stamp?
     }
 
     /// A round is worth asking for when the answer to this changes.
@@ -118,6 +119,7 @@ public final class ReadinessProbe: Sendable {
         let isThorough = request.askedThoroughly != before.request.askedThoroughly
         if isThorough || before.start.haveFilesChanged || postmaster.entry.name != before.postmaster {
             memory.libraries.forget()
+            memory.fitPgBackRest = nil
         }
         if isThorough { memory.start.forget() }
         if isThorough || plan.changedAt != before.request.plan?.changedAt { memory.clients.forget() }
@@ -161,8 +163,11 @@ public final class ReadinessProbe: Sendable {
             report.faults.append(fault)
         }
         if let duties = plan.duties, let opened {
-            DutyCheck(duties: duties, member: plan.own.member, instance: instance, session: opened).run(
-                &report)
+            var check = DutyCheck(
+                duties: duties, member: plan.own.member, instance: instance, session: opened,
+                fitProgram: memory.fitPgBackRest)
+            check.run(&report)
+            memory.fitPgBackRest = check.fitProgram
         }
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
