@@ -174,6 +174,29 @@ import Testing
         #expect(cluster.calls == ["alarm member-down/\(others[0])"])
     }
 
+    @Test func theDowntimeOfAStallBeginsWithItsLastCommit() throws {
+        let (cluster, _, others) = try whole { $0.suspendsPrimary = true }
+        let machines = others.compactMap(cluster.world.machine)
+        for machine in machines { machine.pause(clockToo: false) }
+        cluster.run(for: .seconds(8))
+        for machine in machines { machine.resume(clockToo: false) }
+        cluster.run(for: .seconds(10))
+        try cluster.expectTrueDowntime()
+    }
+
+    @Test func commitsThatStallAgainAreOneAlarm() throws {
+        let (cluster, primary, _) = try whole()
+        for _ in 1...3 {
+            cluster.hangStorage(primary)
+            cluster.run(for: .seconds(5))
+            cluster.hangStorage(primary, false)
+            cluster.run(for: .seconds(6))
+            #expect(cluster.explanation(by: primary)?.alarms == [])
+        }
+        settle(cluster)
+        #expect(cluster.calls == ["alarm writes-stuck/\(primary)", "resolved writes-stuck/\(primary)"])
+    }
+
     @Test func noMomentOfASwitchoverShowsAnAlarm() throws {
         let (cluster, primary, others) = try whole()
         cluster.switchover(to: others[0], at: primary)

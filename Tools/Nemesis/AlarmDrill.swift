@@ -10,6 +10,7 @@ struct AlarmDrill {
         }
 
         let time: String
+        let cause: String?
         let downtime: Downtime?
     }
 
@@ -99,7 +100,11 @@ struct AlarmDrill {
             let event = try decoder.decode(Event.self, from: Data(line.utf8))
             let opened = try history.moment(of: event.time)
             guard let told = event.downtime, opened > start else { return nil }
-            let seen = history.longestGap(since: opened - told.milliseconds * 1000, begunBefore: opened)
+            let began = opened - told.milliseconds * 1000
+            let seen =
+                event.cause == "switchover"
+                ? history.usualGap(since: began, begunBefore: opened)
+                : history.longestGap(since: began, begunBefore: opened)
             printLine(
                 "           events says \(told.atLeast ? "≥ " : "")\(told.milliseconds) ms, "
                     + "clients saw \(seen.forPeople)")

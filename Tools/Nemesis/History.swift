@@ -100,7 +100,20 @@ final class History: Sendable {
 
     /// The longest time without an acknowledged write that ended after `moment`.
     func longestGap(since moment: Int, begunBefore end: Int = .max) -> Duration {
-        let times = state.withLock { $0.acknowledgements }.sorted() + [now]
+        longestGap(in: state.withLock { $0.acknowledgements }, moment, end)
+    }
+
+    /// The median of that among the clients. In a drain one may write on while all others are held.
+    func usualGap(since moment: Int, begunBefore end: Int) -> Duration {
+        let writes = clientOperations.filter { $0.outcome == .done && $0.kind != .read }
+        let gaps = Dictionary(grouping: writes, by: \.client).values.map {
+            longestGap(in: $0.map(\.answered), moment, end)
+        }
+        return gaps.isEmpty ? .zero : gaps.sorted()[gaps.count / 2]
+    }
+
+    private func longestGap(in acknowledgements: [Int], _ moment: Int, _ end: Int) -> Duration {
+        let times = acknowledgements.sorted() + [now]
         let gaps = zip(times, times.dropFirst()).filter { $1 > moment && $0 < end }.map { $1 - $0 }
         return .microseconds(gaps.max() ?? 0)
     }

@@ -77,6 +77,7 @@ extension Node {
     }
 
     mutating func suspensionBegan() {
+        writeTrail.suspended(at: now)
         if let round = jobs.archive { emit(.cancelOrder(round.id)) }
         record(.suspended, .warning, "Postgres on \(me) is suspended: its lease was not renewed in time")
     }

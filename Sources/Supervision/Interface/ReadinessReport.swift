@@ -73,6 +73,8 @@ public struct ReadinessPlan: Hashable, Sendable {
     public var suspectFiles: [String] = []
     /// Nil on a member that is never promoted.
     public var duties: PrimaryDuties?
+    /// On the primary: the standbys that have stopped streaming. A change makes it try them at once.
+    var idleStandbys: [MemberID] = []
 }
 
 /// The result of one round of the readiness probe.

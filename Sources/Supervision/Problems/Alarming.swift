@@ -6,6 +6,8 @@ extension Node {
     private static let maintenanceTime = Duration.seconds(3600)
     /// A new agent, or a new primary, has found a lasting fault again by then.
     private static let settlingTime = Duration.seconds(20)
+    /// Commits that stall again and again are one alarm.
+    private static let calmTime = Duration.seconds(20)
     private static let repairTime = Duration.seconds(45)
     /// An ordinary stop is over by then. What its agent raised might not reach the other members.
     static let stoppingTime = Duration.seconds(10)
@@ -86,7 +88,7 @@ extension Node {
     var reportedProblems: [Problem]? {
         let held = alarms.raised.map(\.problem).filter { problem in
             !problem.isShared && !problem.isOf(.notReady) && !problem.isOf(.noQuorum)
-                && !alarms.reported.contains { $0.key == problem.key }
+                && !problem.isOf(.writesStuck) && !alarms.reported.contains { $0.key == problem.key }
         }
         if alarms.reported.isEmpty, held.isEmpty { return nil }
         return (alarms.reported + held).prefix(Node.reportLimit).map { dated($0).asReported }
@@ -160,7 +162,8 @@ extension Node {
         let hasSettled = leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false
         let isKnown = !raised.isInherited || now - startedAt >= Node.settlingTime
         switch raised.problem.knownKind {
-        case .noWrites, .writesStuck, .sourceFails: return status.isInService
+        case .noWrites, .sourceFails: return status.isInService
+        case .writesStuck: return status.isInService && now - raised.foundAt >= Node.calmTime
         case .noQuorum: return true
         case .durability: return isOpen && document?.durability.isJoint == false
         case .wraparound, .vacuumHeld: return vacuumHorizon != nil
@@ -200,7 +203,8 @@ extension Node {
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the check \(problem.part ?? "") again")
         }
-        var event = newEvent(kind, .notice, "\(text), after \((now - raised.since).roughly)")
+        let end = problem.isOf(.writesStuck) ? raised.foundAt : now
+        var event = newEvent(kind, .notice, "\(text), after \((end - raised.since).roughly)")
         if problem.severity == .alarm { event.alarm = problem.key }
         emit(.record(event))
     }
@@ -209,8 +213,9 @@ extension Node {
 extension StatusReport {
     fileprivate var firstVoterHeard: String? { members.first { $0.voter && $0.reachable }?.name }
 
-    /// Whether the problem is the absence of a member that is there.
+    /// Whether the problem is the absence of a member that is there, or of writes that work.
     fileprivate func hasBack(_ problem: Problem) -> Bool {
-        problem.isShared && members.contains { $0.name == problem.member && $0.reachable }
+        if problem.isOf(.writesStuck) { return isInService }
+        return problem.isShared && members.contains { $0.name == problem.member && $0.reachable }
     }
 }

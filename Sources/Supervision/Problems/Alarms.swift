@@ -26,11 +26,13 @@ struct Alarms: Sendable {
     struct Raised: Sendable {
         var problem: Problem
         let since: Instant
+        /// When a survey last found it.
+        var foundAt: Instant
         /// An earlier agent raised it, and this one has not found it yet.
         var isInherited = false
 
         init(_ problem: Problem, at now: Instant) {
-            (self.problem, since) = (problem, problem.beginning(at: now))
+            (self.problem, since, foundAt) = (problem, problem.beginning(at: now), now)
             self.problem.ageMilliseconds = 0
         }
     }
@@ -87,7 +89,7 @@ struct Alarms: Sendable {
         for index in raised.indices {
             guard let problem = found.first(where: { $0.key == raised[index].problem.key }) else { continue }
             (raised[index].problem.cause, raised[index].problem.remedy) = (problem.cause, problem.remedy)
-            raised[index].isInherited = false
+            (raised[index].isInherited, raised[index].foundAt) = (false, now)
         }
     }
 

@@ -23,10 +23,25 @@ struct WriteTrail: Sendable {
     /// When the primary last said that writes work; nil once it has said otherwise.
     private var flowingAt: Instant?
     private var received: (lsn: LSN, at: Instant)?
+    /// On the primary: when its last write probe that passed had begun, and when that was last looked at.
+    private var probe: (passed: Instant, seen: Instant)?
+    /// The last write before this primary was suspended.
+    private(set) var suspendedAfter: Instant?
     /// Since then the cluster has followed a source, or an upgrade or its rollback has held clients.
     private(set) var isHeldOnPurpose = false
 
     mutating func worked(at instant: Instant) { (last, isHeldOnPurpose) = (instant, false) }
+
+    mutating func probed(_ passed: Instant?, at now: Instant) {
+        (probe, suspendedAfter) = (passed.map { ($0, now) }, nil)
+    }
+
+    /// A primary that has watched its commits until now knows best. The others may hear its beacons late.
+    mutating func suspended(at now: Instant) {
+        guard let probe, now - probe.seen < Self.halfLook * 3 else { return }
+        suspendedAfter = min(probe.passed + Self.halfLook, probe.seen)
+    }
+
     mutating func heldOnPurpose() { isHeldOnPurpose = true }
 
     mutating func heard(_ beacon: Beacon, within heartbeat: Duration, at now: Instant) {
@@ -62,7 +77,10 @@ extension Node {
 
     /// Called before each event, which may close the primary.
     mutating func noteWrites() {
-        if isPrimaryOnRecord, wantsWriteProbe { writeTrail.worked(at: writesStalledAt ?? now) }
+        if isPrimaryOnRecord, wantsWriteProbe {
+            writeTrail.worked(at: writesStalledAt ?? now)
+            writeTrail.probed(health.writes.passed, at: now)
+        }
         if view.followsSource || view.upgrade?.phase.holdsClients == true { writeTrail.heldOnPurpose() }
     }
 
@@ -79,7 +97,8 @@ extension Node {
         let hasGoneOn = leadership?.primary.isResumed == true && leadership?.primary.diedAt == nil
         let wasSuspended = fence.wokeAt.map { $0 >= leadership?.startedAt ?? now } ?? false
         if opening.cause == .founded || hasGoneOn && !wasSuspended || document?.source != nil { return nil }
-        let last = (told + [writeTrail.last].compactMap { $0 }).max()
+        let own = wasSuspended ? writeTrail.suspendedAfter : nil
+        let last = own ?? (told + [writeTrail.last].compactMap { $0 }).max()
         var length = (now - (last ?? startedAt)).milliseconds
         let phases = Int64(opening.phases.reduce(0) { $0 + $1.milliseconds }.rounded())
         // Where they begin with the failure, the phases are more exact.

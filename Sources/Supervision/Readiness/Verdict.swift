@@ -20,12 +20,15 @@ extension Node {
         func upstream(_ source: Member) -> Upstream {
             document.upstream(for: mine, named: mine.joiningName, from: source, on: 0)
         }
+        let sources = document.members.filter(isTriedAsSource)
         return ReadinessPlan(
-            own: upstream(mine), sources: document.members.filter(isTriedAsSource).map(upstream),
+            own: upstream(mine), sources: sources.map(upstream),
             access: document.security?.access, triesProxy: triesProxy, changedAt: readiness.changedAt,
             isDataValid: store.data.state == .valid,
             suspectFiles: peers.reports.flatMap { $0.member == me ? [] : $0.report.damagedFiles ?? [] },
-            duties: document.carriesSlots(mine) || isOpen ? duties(document) : nil)
+            duties: document.carriesSlots(mine) || isOpen ? duties(document) : nil,
+            idleStandbys: isOpen ? sources.map(\.id).filter { report(of: $0)?.report.streaming == false } : []
+        )
     }
 
     /// Whether the member may become primary, and nothing is known that would make it refuse a standby.

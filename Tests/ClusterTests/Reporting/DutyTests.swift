@@ -66,6 +66,8 @@ extension RealPostgres {
 
             _ = try primary.value("alter system set wal_level = logical")
             try primary.order("restart")
+            // A standby would otherwise repair that by a restart.
+            try primary.order("pause")
             _ = try primary.value("select pg_create_logical_replication_slot('audit', 'pgoutput')")
             try expect("slots", of: sound, is: ChosenPostgres.major < 19 ? "failing" : "passing", cluster)
         }
