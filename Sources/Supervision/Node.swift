@@ -42,6 +42,9 @@ public struct Node: Sendable {
     var rollCall = RollCall()
     var relocation: Relocation
     var switchover = Switchover()
+    var sessionMove: SessionMove?
+    /// How many orders the proxies were given.
+    var moveOrders: UInt64 = 0
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
     var slots: Slots
@@ -174,6 +177,8 @@ public struct Node: Sendable {
         case .postgresProgress(let job, let text, let isWaiting):
             orderProgressed(job, text, isWaiting: isWaiting)
         case .postgresNoted(let job, let text): orderNoted(job, text)
+        case .proxiesAnswered(let number, let answers):
+            changeSessionMove { [now] in $0.answered(number, by: answers, at: now) }
         case .requested(let request, let command): take(command, request)
         }
         if !rollback.isRolledBack, now >= raft.nextWake { drive(.tick) }
@@ -210,6 +215,7 @@ public struct Node: Sendable {
             watchPrimaryFaults()
             watchDiskSpace()
             watchSwitchover()
+            watchSessionMove()
             answerFreeze()
             reportFitness()
             if !perform(decide()) { return }
@@ -232,6 +238,7 @@ public struct Node: Sendable {
     private var wakeDue: Instant {
         var wake = rollback.isRolledBack ? pulse.latest : min(pulse.latest, raft.nextWake)
         if let instant = demotionDue { wake = min(wake, instant) }
+        if let instant = sessionMove?.wake { wake = min(wake, instant) }
         return max(wake, now)
     }
 
@@ -402,7 +409,9 @@ public struct Node: Sendable {
         case .promote:
             slots.becomingPrimary()
             archiving.becomingPrimary()
+        case .clients: sessionMove?.began(at: now)
         case .stop:
+            if restOfDrain != nil { switchover.stopBegan(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.
@@ -445,12 +454,8 @@ public struct Node: Sendable {
             postgres.configured(configuration, outcome)
             if succeeded { readiness.postgresConfigured(at: now) }
             alarms.hurry()
-        case .checkpoint(let successor, _):
-            leadership?.primary.checkpointEnded(succeeded: succeeded)
-            requests.checkpointEnded(begun: job.since)
-            guard successor != nil, !job.isCancelled else { break }
-            switchover.checkpointEnded(
-                shortest: outcome.checkpointTime, position: outcome.report.position?.lsn, at: now)
+        case .checkpoint(let successor, _): concludeCheckpoint(job, forSuccessor: successor != nil, outcome)
+        case .clients(let step): changeSessionMove { $0.finished(step, slots: outcome.freeSlots) }
         case .clone(let plan): concludeClone(plan, outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)

@@ -40,7 +40,11 @@ extension Rule {
         // A switchover, in the order of its steps.
         switchoverOvertaken, switchoverLostTarget, finishVoters, switchoverCheckpoint,
         switchoverAwaitCheckpoint, switchoverListSlots, switchoverWouldLoseSlots, lendVote,
-        switchoverAwaitTarget, switchoverClose, switchoverStop, switchoverStopped, switchoverRelease,
+        switchoverAwaitTarget,
+        // Sessions leave the primary, in a restart too.
+        tendClients, orderProxies, restartClose, awaitSessions,
+        // The switchover goes on.
+        switchoverClose, switchoverStop, switchoverStopped, switchoverRelease,
         // The open primary maintains members, voters and slots.
         intentPrimary, limitWrites, startSwitchover, checkpointAfterPromotion, returnVote, retireInstance,
         shrinkVoters, removeMember, admit, redescribe, removeDead, changeLease, growVoters, changeRelays,

@@ -114,6 +114,11 @@ private func readHop(_ bytes: [UInt8]) {
 private func readSession(_ bytes: [UInt8]) {
     var transcript = Transcript()
     if bytes.count % 2 == 1 { transcript.unnamed = .lost }
+    if bytes.count % 3 == 1 {
+        transcript.prepared.arrived(with: [DormantStatement(name: [97], text: bytes, types: [0, 0])])
+    }
+    _ = (NodeTree.call(in: bytes), DormantStatement(bytes: bytes))
+    _ = DormantStatement([97], text: bytes, types: [0, 0], isFromSQL: true, in: transcript)
     var reading = ImageReading(transcript, user: [], epoch: 1, catalog: nil)
     _ = reading.dialogue.finish()
     var (reader, collector) = (FrameReader(), FrameCollector())
@@ -132,7 +137,7 @@ private func readSession(_ bytes: [UInt8]) {
                 guard reading.dialogue.isAnswered else { continue }
                 let answered = reading.dialogue
                 if let image = try? reading.advance() {
-                    _ = (image.restoration(for: []), try? image.verify(answered))
+                    _ = (image.restoration(for: []), try? image.verify(answered, at: 1))
                 }
                 _ = reading.dialogue.finish()
             }

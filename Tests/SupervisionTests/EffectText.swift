@@ -14,6 +14,9 @@ enum EffectText {
         case .disarmGuard(let epoch): "guard: disarm epoch \(epoch)"
         case .killPostgres(let reason): "guard: kill, \(reason)"
         case .postgres(_, let order): "postgres: \(text(order))"
+        case .orderProxies(let order):
+            "proxies of \(names(order.members)): \(order.step), within \(order.timeout.milliseconds) ms"
+                + (order.slots.map { ", spare slots \($0.map(\.count))" } ?? "")
         case .cancelOrder(let job): "cancel order \(job)"
         case .route(.primary(let epoch, let host, _, _)): "route: \(host), epoch \(epoch)"
         case .route(.stay(let epoch, let host, _, _, _)):
@@ -110,6 +113,8 @@ enum EffectText {
         case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
         case .fetchWAL(let plan): "fetch WAL from \(plan.end) to \(plan.oldest)"
         case .surveySource: "survey the source"
+        case .clients(.drain(let limit)): "drain for \(limit.milliseconds) ms"
+        case .clients(let step): "clients: \(step)"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"
         case .configure(let configuration):
             "configure as \(configuration.isPrimary ? "primary" : "standby"),"

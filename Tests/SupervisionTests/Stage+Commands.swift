@@ -31,6 +31,7 @@ extension Stage {
         case "show": show()
         case "explain": explain()
         case "reason": say(node?.ownReport().reason ?? "none")
+        case "proxies": try answerAsProxies(command)
         case "hung-write": beginHungWrite()
         default: try performAsPeer(command)
         }
@@ -221,6 +222,8 @@ extension Stage {
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
         outcome.source = try Words(command).sourceView()
         outcome.diskSurvey = command["survey"].map(spaced)
+        outcome.idleSessions = try Words(command).optional("idle") ?? 0
+        outcome.freeSlots = try Words(command).optional("free-slots").map { [FreeSlots(count: $0)] } ?? []
         if command.has("fits") { outcome.fitsClone = true }
         pending.append(.postgresFinished(job, outcome))
         feed(.tick)
@@ -255,7 +258,8 @@ extension Stage {
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
-        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource:
+        case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource,
+            .clients:
             break
         }
     }

@@ -166,7 +166,9 @@ final class Stage {
         case .killPostgres: kill()
         case .postgres(let job, let order): orders.append((job, order))
         case .send(let envelope, .member(let member)): answer(envelope, as: member)
-        case .storePromise, .send, .cancelOrder, .route, .connect, .answer, .record, .exit, .startOver: break
+        case .storePromise, .send, .cancelOrder, .route, .connect, .answer, .record, .exit, .startOver,
+            .orderProxies:
+            break
         }
     }
 

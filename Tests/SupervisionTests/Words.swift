@@ -67,9 +67,8 @@ struct Words {
         if known != nil, command["members"] != nil {
             document.members = try members().sorted { $0.id < $1.id }
         }
-        if let voters = names("voters") { document.voters = Voters(voters, next: names("next")) }
-        if let next = names("next"), names("voters") == nil {
-            document.voters = Voters(document.voters.current, next: next)
+        if names("voters") != nil || names("next") != nil {
+            document.voters = Voters(names("voters") ?? document.voters.current, next: names("next"))
         }
         if let primary = command["primary"] {
             let epoch: Term = try command.number("epoch")
@@ -112,6 +111,7 @@ struct Words {
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("suspends") { document.suspendsPrimary = true }
+        if command.has("keeps") { document.keepsSessions = true }
         if command.has("paused") { document.pause = Pause(since: .none) }
         for gone in names("removed") ?? [] {
             document.removed.append(RemovedMember(id: gone, instance: "\(gone)#1", incarnation: 1))
@@ -239,6 +239,7 @@ struct Words {
             settings.source?.hosts[0].address = host
         }
         settings.hangFailover = command.has("hang-failover")
+        settings.drainTimeout = try command["drain"].map(duration) ?? settings.drainTimeout
         settings.hangTimeout = try command["hang-timeout"].map(duration) ?? settings.hangTimeout
         settings.synchronousRegions = names("synchronous")?.map(\.name) ?? []
         return settings

@@ -13,6 +13,8 @@ extension Tag {
     @Tag public static var slowOnPostgres: Self
     /// `PART=clients`.
     @Tag public static var clients: Self
+    /// `PART=suites`.
+    @Tag public static var driverSuites: Self
     /// `PART=sessions`.
     @Tag public static var sessions: Self
     /// `PART=sites`.

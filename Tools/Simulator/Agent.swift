@@ -198,7 +198,10 @@ final class Agent {
             world.observe(.ordered(machine, order))
             lane?.give(order, as: job)
         case .cancelOrder(let job): lane?.cancel(job)
-        case .route(let route): machine.route = route
+        case .route(let route):
+            machine.route = route
+            machine.proxy.follow(route)
+        case .orderProxies(let order): orderProxies(order)
         case .connect(let peers): links = peers
         case .answer(let request, let answer): world.answered(request, answer, by: machine)
         case .record(let event): world.observe(.recorded(machine, event))

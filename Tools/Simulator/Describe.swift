@@ -21,6 +21,7 @@ enum Describe {
         case .postgresFinished(let job, let outcome): "order \(job) \(result(outcome.result))"
         case .postgresProgress(let job, let text, _): "order \(job): \(text)"
         case .postgresNoted(let job, let text): "order \(job) notes: \(text)"
+        case .proxiesAnswered(let number, let answers): "proxies answer order \(number): \(answers)"
         case .requested(_, let command): "asked \(command)"
         }
     }
@@ -43,6 +44,7 @@ enum Describe {
         case .postgres(let job, let order): "order \(job): \(self.order(order))"
         case .cancelOrder(let job): "cancel order \(job)"
         case .route(let route): self.route(route)
+        case .orderProxies(let order): "proxies of \(order.members), order \(order.number): \(order.step)"
         case .connect(let peers): "connect to \(peers.map(\.host).joined(separator: " "))"
         case .answer(_, let answer): "answer \(answer.verdict) \(answer.reason ?? "")"
         case .record(let event): "event \(event.kind): \(event.text)"
@@ -142,6 +144,7 @@ enum Describe {
         case .fetchSlots: "fetch slots"
         case .fetchWAL: "fetch WAL"
         case .surveySource: "survey the source"
+        case .clients(let step): "clients: \(step)"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"
         case .upgrade(let plan): "\(order.name) of upgrade \(plan.id)"

@@ -37,6 +37,7 @@ final class Machine {
     private(set) lazy var agent = Agent(self)
     private(set) lazy var guardian = Guardian(self)
     private(set) lazy var postgres = PostgresModel(self)
+    private(set) lazy var proxy = ProxyModel(self)
 
     init(_ world: World, index: Int, settings: NodeSettings, clockDrift: Int64) {
         self.world = world
@@ -80,6 +81,7 @@ final class Machine {
         agent.die()
         guardian.die(killsPostgres: false)
         postgres.vanish()
+        proxy.vanish()
         hardware.die()
         while hardware.isPaused { world.schedule.resume(hardware) }
         route = .hold(reason: "down")

@@ -23,6 +23,7 @@ enum Observation {
     case suspended(Machine)
     case woken(Machine, Term)
     case ordered(Machine, PostgresOrder)
+    case orderedProxies(Machine, MoveOrder)
     /// The first byte is about to be changed.
     case rewinding(Machine, from: Machine, Divergence)
     case promoted(Machine, from: Log, to: Log)
@@ -58,7 +59,7 @@ extension Observation {
         case .persisting, .persisted: .write
         case .promised: .promise
         case .arming, .guardArmed, .suspended, .woken: .arming
-        case .ordered, .rewinding: .order
+        case .ordered, .orderedProxies, .rewinding: .order
         case .promoted, .forkedTimeline, .receivedForeignBytes, .streamBegan: .history
         case .flushed: .flush
         case .committed: .commit
@@ -96,7 +97,7 @@ enum Checkers {
         [
             LeaderChecker(), RegisterChecker(), DurableChecker(), SingleWriterChecker(), RouteChecker(),
             GuardChecker(), HistoryChecker(), PromotionChecker(), FreezeChecker(), OrderChecker(),
-            VoteChecker(), SuspensionChecker(),
+            VoteChecker(), SuspensionChecker(), SessionChecker(),
             LeaseChecker(), FoundingChecker(), ConductChecker(), PauseChecker(), DurabilityChecker(),
             RegionChecker(), StandbyChecker(), SecretChecker(), ReleaseChecker(), UpgradeChecker(),
         ]

@@ -121,6 +121,14 @@ public struct Options: Hashable, Sendable {
     public var guardsSuspend = true
     /// How often a suspension meets a fork, and how often a stray SIGCONT.
     public var suspensionMishaps = 0.0
+    /// `proxy_sessions = keep`.
+    public var keepsSessions = false
+    public var drainTimeout = Duration.milliseconds(300)
+    /// The idle sessions through each proxy, and whether some proxies have listeners.
+    public var idleSessions = 0
+    public var hasListeners = false
+    /// These joiners are proxy members.
+    public var proxyMembers: [MemberID] = []
     /// The value of `tls` that the cluster is bootstrapped with.
     public var beginsWithTLS = true
     /// Whether primaries archive their WAL.
@@ -186,7 +194,17 @@ extension Options {
         options.drawReadiness(seed: seed)
         options.drawBulks(seed: seed)
         options.drawSuspension(seed: seed)
+        options.drawSessions(seed: seed)
         return options
+    }
+
+    private mutating func drawSessions(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x4B45_5054)
+        guard random.chance(0.35) else { return }
+        (keepsSessions, hasListeners) = (random.chance(0.8), random.chance(0.5))
+        idleSessions = [0, 100, 4000].randomElement(using: &random) ?? 0
+        if random.chance(0.5) { drainTimeout = .seconds(5) }
+        if joiners > 0, !foreignJoiner, random.chance(0.5) { proxyMembers = [World.names[members]] }
     }
 
     private mutating func drawSuspension(seed: UInt64) {

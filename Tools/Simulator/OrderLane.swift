@@ -89,6 +89,7 @@ final class OrderLane {
         case .checkpoint(let successor, _): checkpoint(job, repeats: successor != nil, done)
         case .upgrade(let plan): upgrade(plan, job, done)
         case .fetchWAL(let plan): fetchWAL(plan, job, done)
+        case .clients(let step): after(time(1, upTo: longest(step).milliseconds)) { done(.done) }
         case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
         case .surveySource(let plan):
             after(time(5, upTo: 50)) { [self] in finish(job, .done, source: survey(plan)) }
@@ -127,7 +128,7 @@ final class OrderLane {
             outcome.slots = SlotReport(era: "\(postgres.postmaster.life)")
             outcome.slots?.oldestLog = oldest
         }
-        outcome.checkpointTime = checkpointTime.take()
+        (outcome.checkpointTime, outcome.idleSessions) = (checkpointTime.take(), world.options.idleSessions)
         after(.zero) { [self, outcome] in tell(job, outcome) }
     }
 
@@ -137,6 +138,14 @@ final class OrderLane {
 
     private func time(_ least: Int64, upTo most: Int64) -> Duration {
         .milliseconds(least) + world.random.duration(upTo: .milliseconds(most - least))
+    }
+
+    private func longest(_ step: ClientStep) -> Duration {
+        switch step {
+        case .count: .milliseconds(20)
+        case .endIdle: .milliseconds(3 * world.options.idleSessions)
+        case .drain(let limit): min(limit, .milliseconds(100))
+        }
     }
 
     typealias Done = (PostgresOutcome.Result) -> Void

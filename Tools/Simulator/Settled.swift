@@ -39,6 +39,7 @@ enum Settled {
             guard case .primary(_, let host, _, let until) = machine.route, machine.now < until,
                 world.machine(at: host) === primary
             else { return "clients do not get through at \(machine.id)" }
+            if machine.proxy.hold != nil { return "the proxy of \(machine.id) holds its sessions" }
         }
         return uncounted(document, primary, in: world) ?? unfinished(document, in: world)
     }

@@ -95,6 +95,7 @@ final class World {
             region: region ?? (isElsewhere ? "north" : "home"),
             kind: options.witness && isLast ? .witness : .data)
         (member.tags, member.zone) = (options.tags[id] ?? [], options.zones[id])
+        if options.proxyMembers.contains(id) { member.becomeProxy() }
         let seeds = World.names.prefix(options.members).map {
             PeerAddress(
                 member: nil, host: machine($0)?.settings.member.address ?? "\($0.name).herd", port: 5501)
@@ -111,7 +112,9 @@ final class World {
         settings.source = options.hasSource ? Machine.sourceLogin : nil
         settings.deadMemberRemoval = options.deadMemberRemoval
         (settings.freshKey, settings.initial.tls) = ("key of \(id)", options.beginsWithTLS)
-        settings.drainTimeout = .milliseconds(300)
+        (settings.drainTimeout, settings.initial.keepsSessions) = (
+            options.drainTimeout, options.keepsSessions
+        )
         settings.hangFailover = options.hangFailover
         if let timeout = options.hangTimeout { settings.hangTimeout = timeout }
         settings.initial.mode = options.synchronousMode

@@ -66,12 +66,13 @@ struct SessionBench {
 
     private func measureSwitchovers(_ cluster: Cluster, through entrances: [Endpoint]) throws {
         try Writer.prepare(entrances[0])
-        var (itself, closed, kept) = (Series(), Series(), Series())
+        var (closedAlone, closed, keptAlone, kept) = (Series(), Series(), Series(), Series())
         for run in 0..<runs {
             try set("close", cluster)
-            itself.add(try longestWait(cluster, entrances, busy: 1))
+            closedAlone.add(try longestWait(cluster, entrances))
             closed.add(try withExtendedLifetime(try idle(entrances)) { try longestWait(cluster, entrances) })
             try set("keep", cluster)
+            keptAlone.add(try longestWait(cluster, entrances))
             let proxies = try cluster.nodes.map { try $0.process(.relay) }
             let memory = { try proxies.map(Footprint.proportionalBytes).reduce(0, +) }
             let before = try memory()
@@ -83,25 +84,23 @@ struct SessionBench {
             kept.add(try longestWait(cluster, entrances))
             for session in sessions { try session.run("select", within: Self.timeout) }
         }
-        var table = Table(["", "longest wait of a client", "beyond the switchover"])
-        let crowd = "\(Self.idleSessions) idle and \(Self.busySessions) busy"
-        for (name, series) in [
-            ("one client, close", itself), ("\(crowd), close", closed), ("\(crowd), keep", kept),
-        ] {
-            table.add([name, "\(series)", (series.median - itself.median).forPeople])
+        let busy = "\(Self.busySessions) busy"
+        var table = Table(["", busy, "and \(Self.idleSessions) idle", "ratio"])
+        for (name, alone, crowded) in [("close", closedAlone, closed), ("keep", keptAlone, kept)] {
+            table.add([name, "\(alone)", "\(crowded)", (crowded.median / alone.median).rounded(toPlaces: 2)])
         }
-        printLine("\nA switchover, while each busy client writes ten times a second:\n\(table.text)")
+        printLine(
+            "\nThe longest wait in a switchover; a busy client writes ten times a second:\n\(table.text)"
+        )
     }
 
     private func idle(_ entrances: [Endpoint]) throws -> [Session] {
         try (0..<Self.idleSessions).map { try Session(entrances[$0 % entrances.count], within: Self.timeout) }
     }
 
-    private func longestWait(_ cluster: Cluster, _ entrances: [Endpoint], busy: Int = busySessions) throws
-        -> Duration
-    {
-        let beat = busy == 1 ? Writer.beat : .milliseconds(100)
-        let writers = (0..<busy).map {
+    private func longestWait(_ cluster: Cluster, _ entrances: [Endpoint]) throws -> Duration {
+        let beat = Duration.milliseconds(100)
+        let writers = (0..<Self.busySessions).map {
             Writer(through: [entrances[$0 % entrances.count]], every: beat, limit: Self.timeout)
         }
         try cluster.until(cluster.bearsALoss, within: Self.timeout)

@@ -65,6 +65,7 @@ SETUP = [
     Stage("newest Ansible", "scripts/ansible", share=1, needs_root=True),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
+    Stage("driver suites", "scripts/driver-suites", after=("tools",), share=1),
     Stage(
         "Debian image",
         "Tests/PackageTests/image.sh /var/cache/matriarch-test",
@@ -209,6 +210,7 @@ clusters = Stage(
         "regions",
         "clients",
         "sessions",
+        "driverSuites",
         "sites",
         "versions",
         "failoverSlots",
@@ -398,6 +400,14 @@ def parts(seed: int) -> dict[str, list[Stage]]:
                 for major in (14, 18)
             ),
         ],
+        "suites": [
+            Stage(
+                "suites",
+                tests=tagged("driverSuites"),
+                after=(*ALL_BUILT, "driver suites"),
+                minutes=60,
+            )
+        ],
         "sites": [
             Stage(
                 "sites",
@@ -504,7 +514,15 @@ def parts(seed: int) -> dict[str, list[Stage]]:
 
 
 # The tests of all other parts must be in `make test` or in the gate.
-BEYOND_THE_GATE = ("crowd", "watchdog", "debian13", "ansible", "seeds", "figures")
+BEYOND_THE_GATE = (
+    "crowd",
+    "watchdog",
+    "debian13",
+    "ansible",
+    "suites",
+    "seeds",
+    "figures",
+)
 
 
 def drawn(stage: Stage, *majors: int) -> Stage:

@@ -52,7 +52,13 @@ extension OperationContext {
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor, let warming):
-            found.checkpointTime = try PrepareStop(successor: successor, warming: warming).run(in: self)
+            found.checkpointTime = try PrepareStop(successor: successor, warming: warming).run(
+                in: self, idleSessions: &found.idleSessions)
+        case .clients(.count): found.freeSlots = try ClientCount.freeSlots(in: self)
+        case .clients(.endIdle): try IdleSessions.end(in: self)
+        case .clients(.drain(let limit)):
+            Drain(context: self, sparing: listenerMark).drain(within: limit)
+            _ = Drain(context: self).flush(to: nil)
         case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
         case .makeRoom(let plan) where plan.source != nil:
             found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)

@@ -11,7 +11,8 @@ struct OperationContext {
     /// The lane's own status query, whose session may serve the next operation too.
     let statusQuery: StatusQuery
     var catalogArchives: CatalogArchiveSource?
-    var sessionMover: (any SessionMover)?
+    /// See `PostgresExecutor.listenerMark`.
+    var listenerMark: String?
 
     var gate: Gate { Gate(instance: instance) }
     var settings: ManagedSettings { ManagedSettings(instance: instance) }

@@ -26,8 +26,8 @@ public final class PostgresExecutor {
     private var rest = Cancellation()
     /// How a standby gets the primary's files in a major upgrade.
     public var catalogArchives: CatalogArchiveSource?
-    /// Nil unless a switchover is to keep sessions.
-    public var sessionMover: (any SessionMover)?
+    /// The last statement of a held listener, which must stay until no other session can notify it.
+    public var listenerMark: String?
 
     public init(
         instance: PostgresInstance, guardEndpoint: GuardEndpoint, loop: EventLoop,
@@ -72,11 +72,11 @@ public final class PostgresExecutor {
             case .upgrade: upgrade
             }
         let work: @Sendable () -> PostgresOutcome = {
-            [instance, guardEndpoint, verified, catalogArchives, sessionMover] in
+            [instance, guardEndpoint, verified, catalogArchives, listenerMark] in
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified,
                 cancellation: cancellation, tell: { forwarder.post($0) }, statusQuery: lane.statusQuery,
-                catalogArchives: catalogArchives, sessionMover: sessionMover)
+                catalogArchives: catalogArchives, listenerMark: listenerMark)
             defer { if !lane.keepsSession { lane.statusQuery.disconnect() } }
             return context.outcome(of: order)
         }

@@ -47,7 +47,7 @@ struct SourcePassword {
         case .checkpoint(let successor, let warming):
             return .checkpoint(successor: successor, warming: warming.map { settled($0) })
         case .follow, .initialize, .startStandby, .startPrimary, .stop, .freeze, .promote, .configure,
-            .tendSlots, .archive, .upgrade, .surveySource:
+            .tendSlots, .archive, .upgrade, .surveySource, .clients:
             return order
         }
     }

@@ -31,7 +31,8 @@ struct Conversion {
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
         if source.archives { try Files.replaceDurably(archiveMarker, []) }
-        try PrepareStop(successor: nil).run(in: context)
+        var idleSessions = 0
+        _ = try PrepareStop(successor: nil).run(in: context, idleSessions: &idleSessions)
         try files.advance(&record, to: .prepared)
     }
 

@@ -30,6 +30,7 @@ final class CancelHandler: @unchecked Sendable {
     /// Any thread may use these.
     let keys = CancelKeys()
     let unread = UnreadConnections()
+    let slots = ConnectionSlots()
     var workers: [Worker] = []
     weak var control: ControlSocket?
     private var warning = ThrottledWarning()

@@ -86,7 +86,7 @@ extension Session {
             _ = try? Sockets.write(session.client.fd, [Session.found] + key)
             session.end()
         }
-        if givenKey == UnreadConnections.key, !worker.cancelHandler.unread.isEmpty { return answer(self, []) }
+        if worker.cancelHandler.finds(givenKey) { return answer(self, []) }
         if !worker.cancelHandler.keys.cancel(givenKey, for: self, answer) { end() }
     }
 }

@@ -18,7 +18,7 @@ extension KeptSession {
         // The cancel may have overtaken its statement.
         clientReady(.read)
         let isAtServer = transcript.unanswered > 0 || transcript.isBatchOpen
-        if phase == .relaying, isAtServer { return true }
+        if phase == .preparing || phase == .relaying && isAtServer { return true }
         if !unsent.isEmpty { perform { kept throws(Stop) in try kept.refuseUnsent() } }
         return false
     }

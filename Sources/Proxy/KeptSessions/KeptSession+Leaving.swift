@@ -19,6 +19,14 @@ final class Move {
     var giveUpAt = Deadline.never
     /// The earliest time for the next attempt; 0 before the first.
     var retryAt = Instant.zero
+    /// When the present attempt began.
+    var triedAt = Instant.zero
+    /// How often a primary had no connection slot.
+    var refusals = 0
+    /// Keeps new clients out of the session's connection slot.
+    var absence: ConnectionSlots.Absence?
+    /// The primary that drains, which takes the session back since an open transaction may wait for it.
+    var drainingPrimary: ProxyTarget?
     /// The primary whose agent has agreed.
     var epoch: UInt64 = 0
     var verifier: Verifier?
@@ -43,6 +51,7 @@ extension KeptSession {
     var knownObstacle: SessionObstacle? {
         if isReplication { return .replication }
         if transcript.isConfused || transcript.hasUnreadPast { return .unreadable }
+        if transcript.prepared.isIncomplete { return .tooLarge }
         if transcript.isLoggedIn, !transcript.login.canBeRepeated { return .login }
         if keeper.rotations.haveBothGrown(since: rotations) { return .rotated }
         if let obstacle = transcript.settings.hazards.obstacle { return obstacle }
@@ -50,8 +59,17 @@ extension KeptSession {
     }
 
     var isQuiet: Bool {
-        phase == .relaying && transcript.isIdle && !session.toClient.isBlocked && !session.toClient.isEnding
-            && !session.toServer.isEnding
+        phase == .relaying && transcript.isIdle && !(session.toClient.isBlocked && session.toClient.isHeld)
+            && !session.toClient.isEnding && !session.toServer.isEnding
+    }
+
+    /// A client that is slow to read keeps neither the drain nor the proxy's own dialogues waiting.
+    var takesUnreadResults: Bool {
+        guard session.toClient.isBlocked, !session.toClient.isHeld, !session.toClient.isEnding else {
+            return false
+        }
+        return session.toClient.pending.count < Limit.unreadBytes
+            && (phase != .relaying || keeper.isHolding && keeper.unreadBytes < Limit.allUnreadBytes)
     }
 
     /// - Returns: the state of the move, which begins with this call if there was none.
@@ -65,10 +83,15 @@ extension KeptSession {
     /// Takes the steps that the keeper's orders call for.
     func advance() throws(Stop) {
         if phase == .held, !isUnderHold, transcript.server.isBetweenMessages { phase = .relaying }
+        if phase == .detached, !unsent.isEmpty {
+            keeper.wake(after: keeper.isHolding ? Limit.keeperStep : .zero)
+        }
         guard phase == .relaying else { return }
         if needsScreening, keeper.screening != nil, !isUnderHold { return }
         if !unsent.isEmpty { try passUnsent() }
+        try restoreWantedStatement()
         guard isQuiet else { return }
+        if keeper.isParking, mayPark { return try park() }
         let isHeld = isUnderHold
         guard isHeld || move?.isWanted == true else { return }
         let move = moving()
@@ -79,6 +102,18 @@ extension KeptSession {
         case .failure(let obstacle): if isHeld { throw .obstacle(obstacle) }
         case .success: if isHeld { phase = .held }
         }
+    }
+
+    private var mayPark: Bool {
+        move?.image?.channels.isEmpty == true && unsent.isEmpty && answeredAt.elapsed >= Limit.idleness
+            && !session.mustHoldReplies && !session.toClient.isHeld
+            && !worker.cancelHandler.slots.isContested(ConnectionSlots.scopes(of: startup))
+    }
+
+    /// Gives up the server before the hold, so that no client waits for that process to exit.
+    private func park() throws(Stop) {
+        try send(toServer: Frame("X").bytes)
+        detach()
     }
 
     /// `lastval()` must follow its INSERT on the same server, so a client gets a moment to ask.
@@ -111,10 +146,14 @@ extension KeptSession {
 
     /// Takes what the server says while the proxy speaks with it, and not the client.
     func takeOwnReplies(_ bytes: Bytes) throws(Stop) {
-        guard let move, phase != .greeting else { throw .serverLost }
+        guard phase != .greeting else { throw .serverLost }
         var offset = 0
         while phase != .relaying, let piece = transcript.server.next(in: bytes, at: &offset) {
-            if let frame = move.collector.take(piece, limit: Limit.imageBytes) { try take(frame, move) }
+            if phase == .preparing {
+                try takeWhilePreparing(piece)
+            } else if let move, let frame = move.collector.take(piece, limit: Limit.imageBytes) {
+                try take(frame, move)
+            }
         }
         if transcript.server.isLost { throw .obstacle(.unreadable) }
         guard offset < bytes.count else { return }
@@ -148,7 +187,7 @@ extension KeptSession {
         }
     }
 
-    private func forward(_ frame: Frame) throws(Stop) {
+    func forward(_ frame: Frame) throws(Stop) {
         try frame.bytes.lend { bytes throws(Stop) in try send(toClient: bytes) }
     }
 
@@ -164,7 +203,11 @@ extension KeptSession {
         if let catalog = reading.newCatalog.take() { keeper.catalogs[database] = catalog }
         switch step {
         case .failure(let obstacle): conclude(.failure(obstacle))
-        case .success(let image?): conclude(.success(image))
+        case .success(var image?):
+            for index in image.statements.indices {
+                image.statements[index].text = image.statements[index].text.map(keeper.shared)
+            }
+            conclude(.success(image))
         case .success(nil):
             let request = reading.dialogue.finish()
             move.reading = reading
@@ -182,18 +225,38 @@ extension KeptSession {
     /// The server is gone, or no longer the primary.
     func loseServer() {
         switch phase {
-        case .greeting, .relaying:
+        case .greeting, .relaying, .preparing:
+            if phase == .relaying { finishMessage() }
             let isDrained = keeper.isHolding && transcript.isLoggedIn
             giveUp(isDrained ? knownObstacle ?? .transaction : nil)
         case .reading: giveUp(.unreadable)
         case .flushing, .listening: giveUp(.notifications)
         case .held where move?.isListener == true && move?.isFlushed != true: giveUp(.notifications)
-        case .held:
-            move?.giveUpAt = keeper.nextDeadline
-            detach()
+        case .held: detach()
         case .detached, .asking, .connecting, .loggingIn, .restoring:
-            move?.retryAt = BootClock.now() + Limit.retry
+            // Two logins that want a role's last slot at one moment are both refused.
+            let crowding = Limit.retry * Double.random(in: 0...Double(move?.refusals ?? 0))
+            move?.retryAt = BootClock.now() + Limit.retry + crowding
             detach()
+        }
+    }
+
+    /// A client that is slow to read has only a part of a message, behind which it could not be told why its
+    /// session ends. The rest waits in the kernel.
+    private func finishMessage() {
+        while !transcript.server.isBetweenMessages, !transcript.server.isLost,
+            session.toClient.pending.count < Limit.imageBytes, !session.mustHoldReplies,
+            let server = session.server,
+            case .bytes(let count)? = try? Sockets.read(server.fd, into: worker.buffer)
+        {
+            let bytes = Bytes(rebasing: worker.buffer[..<count])
+            let (step, fd) = (session.serverTLS?.decrypt(bytes), session.client.fd)
+            if step?.hasFailed == true { return }
+            var (plain, offset) = (step?.plain ?? bytes, 0)
+            while !transcript.server.isBetweenMessages, transcript.server.next(in: plain, at: &offset) != nil
+            {}
+            plain = Bytes(rebasing: plain[..<offset])
+            guard session.toClient.write(plain, to: fd, through: session.clientTLS) == .goOn else { return }
         }
     }
 
@@ -203,7 +266,14 @@ extension KeptSession {
         session.setTimer(nil)
         (session.stage, session.cancelHold, session.toServer) = (.detached, nil, Pipe())
         (phase, transcript.server) = (.detached, FrameReader())
-        if let move { (move.verifier, move.login, move.restoration, move.parameters) = (nil, nil, nil, []) }
+        if let move {
+            (move.verifier, move.login, move.restoration, move.parameters) = (nil, nil, nil, [])
+            (move.drainingPrimary, move.collector) = (nil, FrameCollector())
+            if move.absence == nil, move.refusals == 0 {
+                move.absence = .init(
+                    from: ConnectionSlots.scopes(of: startup), in: worker.cancelHandler.slots)
+            }
+        }
         worker.cancelHandler.keys.note(self, as: [])
         watch()
         keeper.wake()

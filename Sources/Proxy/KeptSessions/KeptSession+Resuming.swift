@@ -1,10 +1,12 @@
+internal import Platform
 internal import Synchronization
 
-/// How a detached session goes on at the next primary. The client's messages wait until all of it is there.
+/// How a detached session goes on at a primary. The client's messages wait until all of it is there.
 extension KeptSession {
     func resume(at target: ProxyTarget) {
         guard let move, let image = move.image else { return giveUp(.unreadable) }
-        phase = .asking
+        if let obstacle = knownObstacle { return giveUp(obstacle) }
+        (phase, move.triedAt) = (.asking, BootClock.now())
         keeper.ask(role: user, since: image.epoch, at: target.epoch) { [weak self] admission in
             guard let self, phase == .asking, session.kept === self else { return }
             guard let admission else { return loseServer() }
@@ -40,9 +42,13 @@ extension KeptSession {
         case "N", "v": break
         case "E" where frame.isFatal:
             keeper.log(refusal: frame)
-            // The server is starting or stopping, or has no room now.
-            let passes = ["57P", "53"].contains(where: frame.field("C").hasPrefix)
-            throw passes ? .serverLost : .obstacle(.loginRefused)
+            // The server is starting or stopping.
+            if frame.field("C").hasPrefix("57P") { throw .serverLost }
+            // A slot may be about to be freed, but nobody waits for this session any more.
+            (move.refusals, move.absence) = (move.refusals + 1, nil)
+            let most = move.isListener ? Limit.crowdedListenerLogins : Limit.crowdedLogins
+            throw frame.field("C").hasPrefix("53") && move.refusals < most
+                ? .serverLost : .obstacle(.loginRefused)
         case _ where phase == .restoring:
             move.restoration?.take(frame)
             if move.restoration?.isAnswered == true { try finishRestoring(move) }
@@ -60,8 +66,9 @@ extension KeptSession {
     private func finishRestoring(_ move: Move) throws(Stop) {
         guard let image = move.image, let restoration = move.restoration.take() else { return }
         keeper.log(restoration)
-        let verdict = Result { () throws(SessionObstacle) in try image.verify(restoration) }
-        if try !verdict.mapError(Stop.obstacle).get(), transcript.unnamed != .none {
+        do { try image.verify(restoration, at: move.epoch) } catch { throw .obstacle(error) }
+        transcript.prepared.arrived(with: image.statements)
+        if transcript.unnamed != .none, !image.statements.contains(where: \.name.isEmpty) {
             transcript.unnamed = .lost
         }
         try reportParameters(move)
@@ -71,7 +78,12 @@ extension KeptSession {
     /// The session has moved. It is held until the server's current message is whole.
     func arrive() {
         worker.cancelHandler.keys.note(self, as: move?.serverKey ?? [])
-        worker.counters.moved.add(1, ordering: .relaxed)
+        guard !keeper.isHolding else {
+            // It is back on the primary that drains, and its image still holds.
+            (phase, moving().absence, moving().drainingPrimary) = (.held, nil, nil)
+            return
+        }
+        if !keeper.isParking { worker.counters.moved.add(1, ordering: .relaxed) }
         if transcript.server.isBetweenMessages { return (phase, move) = (.relaying, nil) }
         (phase, move) = (.held, Move())
         move?.isExcused = true

@@ -9,13 +9,15 @@ final class KeptSession {
         /// The client's TLS handshake and first packet are not complete.
         case greeting
         case relaying
+        /// The proxy restores a prepared statement that the client's next message uses.
+        case preparing
         /// The proxy reads the image from the server.
         case reading
         /// The image is whole, and the client's messages wait.
         case held
         /// A held listener makes sure that it has all notifications.
         case flushing
-        /// The server is gone. The session waits for the next primary, and then for its turn.
+        /// The server is gone, or was given up. The session waits for a primary, and then for its turn.
         case detached
         /// The next primary's agent is asked whether the session may go on there.
         case asking
@@ -49,6 +51,9 @@ final class KeptSession {
     var answeredAt = BootClock.now()
     /// The state of a move, or of its preparation.
     var move: Move?
+    var preparation: StatementRestoration?
+    /// The server was asked for its answers, which the client's next message waits for.
+    var hasAskedForFlush = false
     /// As of the login.
     let rotations: Rotations
     private var hasAnsweredHello = false
@@ -110,7 +115,9 @@ final class KeptSession {
         if unsent.count >= Limit.statementBytes { client.remove(.read) }
         session.wantClient(client)
         guard session.stage == .relaying else { return }
-        session.wantServer(Session.interest(reading: session.toClient, writing: session.toServer))
+        var server = Session.interest(reading: session.toClient, writing: session.toServer)
+        if takesUnreadResults { server.insert(.read) }
+        session.wantServer(server)
     }
 
     /// Ends the session with SQLSTATE 57P01, as a server that stops does.
@@ -120,14 +127,16 @@ final class KeptSession {
         if let obstacle { keeper.countEnded(obstacle) }
         let canBeTold = phase != .greeting && (phase != .relaying || transcript.server.isBetweenMessages)
         session.dropKept()
-        guard canBeTold, !session.toClient.isBlocked else { return session.end() }
-        let farewell = obstacle.map(Refusal.cut(by:)) ?? .cut
-        // A client that misses the reason still sees the close.
-        _ = farewell.bytes.withUnsafeBytes {
-            session.toClient.write($0, to: session.client.fd, through: session.clientTLS)
+        guard canBeTold, !(session.toClient.isHeld && session.toClient.isBlocked) else {
+            return session.end()
         }
-        session.closeTLS(session.clientTLS.take(), on: session.client.fd, after: session.toClient)
-        Sockets.shutdownWriting(session.client.fd)
+        let (farewell, fd) = (obstacle.map(Refusal.cut(by:)) ?? .cut, session.client.fd)
+        session.toClient.isHeld = false
+        // A client that misses the reason still sees the close.
+        _ = farewell.bytes.withUnsafeBytes { session.toClient.write($0, to: fd, through: session.clientTLS) }
+        if let tls = session.clientTLS.take() { _ = session.toClient.write(tls.close(), to: fd) }
+        session.toClient.isEnding = true
+        guard session.toClient.flush(to: fd) == .goOn else { return session.end() }
         session.leave()
     }
 
@@ -195,7 +204,7 @@ final class KeptSession {
         if unsent.first == UInt8(ascii: "X") { throw .clientLost }
     }
 
-    private func takeFirstPacket() throws(Stop) {
+    func takeFirstPacket() throws(Stop) {
         let malformed = Stop.leaving { session in
             session.worker.count(.malformed)
             session.end()
@@ -203,9 +212,11 @@ final class KeptSession {
         switch StartupPacket.parse(unsent) {
         case .incomplete: return
         case .packet(let packet) where packet.kind == .session || packet.kind == .replication:
+            session.unread = nil
+            guard keeper.newcomers.admit(session, with: unsent) else { return }
             begin(with: unsent)
             unsent.removeFirst(packet.length)
-            (phase, session.unread) = (.relaying, nil)
+            phase = .relaying
             session.setTimer(nil)
             if session.leg != .hop { session.login = LoginWatch(isEncrypted: false) }
             try send(toServer: startup)
@@ -228,6 +239,7 @@ final class KeptSession {
         if count < bytes.count { unsent += bytes[count...] }
         guard count > 0 else { return }
         move?.finding = nil
+        hasAskedForFlush = false
         try send(toServer: Bytes(rebasing: bytes[..<count]))
     }
 
@@ -298,6 +310,7 @@ final class KeptSession {
         let wasLoggedIn = transcript.isLoggedIn
         transcript.takeFromServer(bytes)
         answeredAt = BootClock.now()
+        if session.toClient.isBlocked, keeper.isHolding { keeper.unreadBytes += bytes.count }
         if session.login != nil { session.watchLogin(Array(bytes)) }
         if !wasLoggedIn, transcript.isLoggedIn {
             worker.cancelHandler.keys.note(self, as: transcript.cancelKey)

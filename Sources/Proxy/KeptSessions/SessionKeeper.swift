@@ -22,12 +22,16 @@ final class SessionKeeper {
         let groups: Int
         /// Names this worker's listeners, if it has any.
         let own: UInt64?
+        let isRestart: Bool
         var target: ProxyTarget?
+        /// How many listeners are still on their way, and since when.
+        var missing = (count: Int.max, since: Instant.zero)
         var isAsked = false
     }
 
     private unowned let worker: Worker
     private(set) lazy var room = TLSLeg.Room()
+    private(set) lazy var newcomers = Newcomers(worker: worker)
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
     /// A server for whose certificate the proxy has no key is not tried again for a while.
@@ -36,25 +40,35 @@ final class SessionKeeper {
     var catalogs: [[UInt8]: DatabaseCode] = [:]
     /// Forgets what a survey has read if no switchover follows.
     private var expiry: TimerID?
-    /// The primary that is about to stop, and when that was last said.
-    private var hold: (epoch: UInt64, at: Instant)?
+    /// The sessions of an application have the same statements, which are kept once.
+    private var texts: Set<[UInt8]> = []
+    /// The primary whose idle sessions give up their servers, and come back only for their clients.
+    private var parkingEpoch: UInt64?
+    /// The primary that is about to stop, when that was last said, and whether its route has said so too.
+    private var hold: (epoch: UInt64, at: Instant, isClosed: Bool)?
+    /// What was taken from servers under this hold for clients that do not read.
+    var unreadBytes = 0
+    /// Idle sessions stay away until then.
+    private var calmAt = Instant.zero
     private var barrier: Barrier?
     /// While this is set, no held statement of a TLS session goes to a server.
-    private(set) var screening: CancelScreening?
+    private(set) var screening: ProxyPoll?
     private var isExcusing = false
     /// The newest route. It stays while there is no primary.
     private var route: ProxyRoute?
     private var orders: [RunningOrder] = []
     private var questions: [ProxyQuestion: [(Admission?) -> Void]] = [:]
-    private var timer: TimerID?
+    private var timer: (id: TimerID, at: Instant)?
     private var warning = ThrottledWarning()
 
     init(worker: Worker) { self.worker = worker }
 
     var isHolding: Bool { hold != nil }
     var isAtRest: Bool { hold == nil && barrier == nil && orders.isEmpty }
-    /// When a session that begins to wait now is given up.
-    var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
+    var isParking: Bool { parkingEpoch != nil }
+    var isBetweenMoves: Bool { hold == nil && expiry == nil }
+    /// When a session whose client begins to wait now is given up.
+    private var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
     private var kept: [KeptSession] { worker.sessions.values.compactMap(\.kept) }
 
     // MARK: New sessions
@@ -87,6 +101,8 @@ final class SessionKeeper {
 
     var rotations: Rotations { route?.rotations ?? Rotations() }
 
+    func shared(_ text: [UInt8]) -> [UInt8] { texts.insert(text).memberAfterInsert }
+
     // MARK: Cancels
 
     /// The other proxies that may keep sessions.
@@ -108,7 +124,8 @@ final class SessionKeeper {
     private func screen(within time: Duration, then next: @escaping (_ isClear: Bool) -> Void = { _ in }) {
         screening = nil
         guard kept.contains(where: \.needsScreening) else { return }
-        screening = CancelScreening(on: worker, within: time) { [unowned self] isClear in
+        screening = ProxyPoll(for: UnreadConnections.key, on: worker, every: Limit.keeperStep, within: time) {
+            [unowned self] isClear in
             screening = nil
             next(isClear)
             step()
@@ -118,6 +135,11 @@ final class SessionKeeper {
     private func excuse(within time: Duration) {
         isExcusing = true
         worker.admitWaiting()
+        for session in kept where session.phase == .detached && !session.unsent.isEmpty {
+            guard let target = excusingPrimary else { break }
+            session.move?.drainingPrimary = target
+            session.resume(at: target)
+        }
         for session in kept where session.phase == .held && !session.needsScreening {
             session.move?.isExcused = true
         }
@@ -132,16 +154,22 @@ final class SessionKeeper {
         guard worker.directive.target?.epoch == order.epoch else { return done(SessionTally()) }
         switch order.step {
         case .survey: if hold == nil { beginSurvey() }
+        case .park:
+            guard hold == nil else { break }
+            // A repeated order goes on where the last has ended.
+            if order.slots == nil { expireImages() } else { beginSurvey() }
+            parkingEpoch = order.epoch
         case .hold:
             if hold == nil { beginHold() }
-            hold = (order.epoch, BootClock.now())
+            let now = BootClock.now()
+            hold = (order.epoch, now, worker.directive.target(forNewSessionsAt: now) == nil)
             (isExcusing, screening) = (false, nil)
             for session in kept { session.move?.isExcused = false }
         case .excuse: excuse(within: order.timeout)
-        case .seal(let groups):
+        case .seal(let groups, let isRestart):
             let hasListeners = kept.contains { $0.phase == .held && $0.move?.isListener == true }
-            barrier =
-                groups == 0 ? nil : Barrier(groups: groups, own: hasListeners ? .random(in: 1 ... .max) : nil)
+            let own: UInt64? = hasListeners ? .random(in: 1 ... .max) : nil
+            barrier = groups == 0 ? nil : Barrier(groups: groups, own: own, isRestart: isRestart)
             for session in kept where session.isUnderHold {
                 if session.standing == .busy { session.loseServer() }
                 session.perform { session throws(KeptSession.Stop) in try session.flushNotifications() }
@@ -154,13 +182,21 @@ final class SessionKeeper {
     private func beginSurvey() {
         forgetImages()
         for session in kept where session.phase == .relaying { session.moving() }
+        expireImages()
+    }
+
+    private func expireImages() {
         if let expiry { worker.loop.cancel(expiry) }
         expiry = worker.loop.after(Limit.imageAge) { [unowned self] in
+            (expiry, parkingEpoch) = (nil, nil)
             if hold == nil { forgetImages() }
+            step()
         }
     }
 
     private func beginHold() {
+        if let timer = expiry.take() { worker.loop.cancel(timer) }
+        (parkingEpoch, unreadBytes) = (nil, 0)
         for session in kept {
             // The survey may have run into a lock or a cancel.
             if case .failure = session.move?.finding { session.move?.finding = nil }
@@ -170,19 +206,27 @@ final class SessionKeeper {
     }
 
     private func forgetImages() {
-        catalogs = [:]
+        (catalogs, texts) = ([:], [])
         for session in kept where session.phase == .relaying { session.move = nil }
     }
 
     /// The worker has a new directive.
     func follow(_ directive: ProxyDirective) {
         if case .route(let new) = directive { route = new }
-        guard !isAtRest, let open = directive.target(forNewSessionsAt: BootClock.now()) else { return }
+        guard let open = directive.target(forNewSessionsAt: BootClock.now()) else {
+            hold?.isClosed = true
+            return
+        }
+        // The switchover has become a failover.
+        if open.epoch != parkingEpoch { parkingEpoch = nil }
+        guard !isAtRest || timer != nil else { return }
         if let hold {
             // An order may overtake the route that announces the drain.
-            guard open.epoch != hold.epoch || BootClock.now() > hold.at + Limit.answer else { return }
-            (self.hold, catalogs) = (nil, [:])
-            if open.epoch == hold.epoch { barrier = nil }
+            guard open.epoch != hold.epoch || hold.isClosed || BootClock.now() > hold.at + Limit.answer else {
+                return
+            }
+            (self.hold, catalogs, texts, calmAt) = (nil, [:], [], .after(Limit.headStart))
+            if open.epoch == hold.epoch, barrier?.isRestart != true { barrier = nil }
             screen(within: Limit.screening)
         }
         step()
@@ -190,20 +234,28 @@ final class SessionKeeper {
 
     // MARK: The work
 
-    func wake() {
-        guard timer == nil else { return }
-        timer = worker.loop.after(Limit.keeperStep) { [unowned self] in
+    func wake(after pause: Duration = Limit.keeperStep) {
+        let time = Deadline.after(pause)
+        guard timer.map({ time < $0.at }) ?? true else { return }
+        if let timer { worker.loop.cancel(timer.id) }
+        let id = worker.loop.at(time) { [unowned self] in
             timer = nil
             step()
         }
+        timer = (id, time)
     }
 
     private func step() {
-        if orders.contains(where: { $0.order.step == .survey }) { survey() }
+        if orders.contains(where: \.order.step.isSurvey) { survey() }
         for session in kept where session.needsAdvance { session.perform { _ in } }
-        resume()
+        let underWay = kept.filter(\.isUnderWay)
+        resume(underWay)
         if !orders.isEmpty { concludeOrders() }
-        if !orders.isEmpty || barrier?.target != nil || kept.contains(where: \.isUnderWay) { wake() }
+        if !orders.isEmpty || barrier?.target != nil || underWay.contains(where: { $0.phase != .detached }) {
+            wake()
+        } else if !underWay.isEmpty {
+            wake(after: Limit.slowKeeperStep)
+        }
     }
 
     /// Reads a few idle sessions at a time, so that busy ones are not slowed down.
@@ -223,12 +275,11 @@ final class SessionKeeper {
         let (now, sessions) = (BootClock.now(), kept)
         orders.removeAll { running in
             let waited = now - running.began
-            let tally = SessionTally(of: worker.sessions.values, forSurvey: running.order.step == .survey)
+            let tally = SessionTally(of: worker.sessions.values, forSurvey: running.order.step.isSurvey)
             let isDone =
                 switch running.order.step {
-                case .survey:
-                    !sessions.contains { $0.isUnsurveyed && ($0.isQuiet || $0.phase == .reading) }
-                        && (tally.busy == 0 || waited > Limit.answer)
+                case .survey: tally.unread == 0 && (tally.busy == 0 || waited > Limit.answer)
+                case .park: tally.unread == 0
                 case .hold: tally.busy == 0
                 case .excuse: screening == nil
                 case .seal: !sessions.contains { $0.phase == .flushing }
@@ -239,27 +290,28 @@ final class SessionKeeper {
         }
     }
 
-    /// Sessions whose clients wait go first. The others follow a few at a time.
-    private func resume() {
+    /// Sessions that somebody waits for go at once. The others follow a few at a time, and none waits long
+    /// for another.
+    private func resume(_ underWay: [KeptSession]) {
         let now = BootClock.now()
         let target = hold == nil ? worker.directive.target(forNewSessionsAt: now) : nil
         if barrier?.target == nil { barrier?.target = target }
-        let underWay = kept.filter(\.isUnderWay)
-        let isAwaited = { (session: KeptSession) in
-            !session.unsent.isEmpty || session.move?.isListener == true
-        }
-        var room = underWay.contains(where: isAwaited) ? 0 : Limit.resumptions
-        room -= underWay.count { $0.phase != .detached }
+        let wanted = underWay.isEmpty ? [] : worker.cancelHandler.slots.wanted
+        var running = underWay.count { $0.phase != .detached && now < $0.moving().triedAt + Limit.resumption }
+        let room = isParking || now < calmAt ? 0 : Limit.resumptions
         for session in underWay {
-            guard let move = session.move else { continue }
+            let move = session.moving()
+            let isAwaited = !session.unsent.isEmpty || move.isListener
+            move.giveUpAt = isAwaited ? min(move.giveUpAt, nextDeadline) : .never
             if move.isListener, barrier?.own == nil || target != nil && barrier?.target != target {
                 session.giveUp(.notifications)
             } else if now >= move.giveUpAt {
                 session.giveUp(.timeout)
             } else if let target, session.phase == .detached, now >= move.retryAt, !bars(session.session) {
-                if move.retryAt == .zero { move.giveUpAt = nextDeadline }
-                guard isAwaited(session) || room > 0 else { continue }
-                room -= 1
+                let isWanted = move.absence?.scopes.contains(where: wanted.contains) == true
+                guard isAwaited || running < (isWanted ? Limit.hurriedResumptions : room) else { continue }
+                if isAwaited, move.retryAt == .zero { move.giveUpAt = nextDeadline }
+                running += 1
                 session.resume(at: target)
             }
         }
@@ -267,9 +319,14 @@ final class SessionKeeper {
     }
 
     private func passBarrier() {
-        guard let barrier, let target = barrier.target, !barrier.isAsked,
-            !kept.contains(where: { $0.isUnderWay && $0.move?.isListener == true && $0.phase != .listening })
-        else { return }
+        guard let barrier, let target = barrier.target, !barrier.isAsked else { return }
+        let missing = kept.filter { $0.isUnderWay && $0.move?.isListener == true && $0.phase != .listening }
+        if missing.count < barrier.missing.count {
+            self.barrier?.missing = (missing.count, BootClock.now())
+        } else if barrier.missing.since.elapsed > Limit.listenerStall {
+            for session in missing { session.giveUp(.notifications) }
+        }
+        guard missing.isEmpty else { return }
         self.barrier?.isAsked = true
         let question = ProxyQuestion(
             epoch: target.epoch, .barrier(groups: barrier.groups, arrived: barrier.own))
@@ -338,7 +395,7 @@ extension KeptSession {
     /// It has left its server and not arrived at the next.
     fileprivate var isUnderWay: Bool {
         switch phase {
-        case .greeting, .relaying, .reading, .held, .flushing: false
+        case .greeting, .relaying, .preparing, .reading, .held, .flushing: false
         case .detached, .asking, .connecting, .loggingIn, .restoring, .listening: true
         }
     }
@@ -346,6 +403,8 @@ extension KeptSession {
     fileprivate var isUnsurveyed: Bool {
         move != nil && move?.prospect == nil && (phase == .relaying || phase == .reading)
     }
+
+    var awaitsSurvey: Bool { isUnsurveyed && (isQuiet || phase == .reading) }
 
     fileprivate var needsAdvance: Bool {
         phase == .held

@@ -72,12 +72,15 @@ public struct SessionOrder: Equatable, Sendable {
     public enum Step: Equatable, Sendable {
         /// Read the sessions' images while their clients go on.
         case survey
+        /// The same, and give up the servers of idle sessions. It may be repeated until none is left.
+        case park
         /// Hold each session before its next transaction.
         case hold
         /// Let the held sessions go on until the next `hold`: an open transaction may wait for one of them.
         case excuse
-        /// The drain is over. So many workers of all proxies have listeners.
-        case seal(groups: Int)
+        /// The drain is over. So many workers of all proxies have listeners. In a restart the next primary is
+        /// this one.
+        case seal(groups: Int, isRestart: Bool)
     }
 
     /// The last statement of a listener that is read. The drain must spare its server process.
@@ -88,31 +91,57 @@ public struct SessionOrder: Equatable, Sendable {
     public let step: Step
     /// The answer comes after this time at the latest.
     public let timeout: Duration
+    /// With the first order of a move: how many new clients this proxy may let in while sessions are absent.
+    public private(set) var slots: [ConnectionSlots.Scope: Int]?
 
-    public init(epoch: UInt64, _ step: Step, timeout: Duration) {
+    /// - Parameter slots: only the scarcest are kept.
+    public init(epoch: UInt64, _ step: Step, timeout: Duration, slots: [ConnectionSlots.Scope: Int]? = nil) {
         (self.epoch, self.step, self.timeout) = (epoch, step, timeout.clamped(to: .zero...Limit.imageAge))
+        self.slots = slots.map { all in
+            let scarcest = all.sorted { ($0.value, $0.key.value) < ($1.value, $1.key.value) }
+            return Dictionary(
+                scarcest.prefix(Limit.connectionLimits).map { ($0.key, min(max(0, $0.value), 99999)) }
+            ) {
+                $1
+            }
+        }
     }
 
     public init?(_ text: String) {
         let fields = Fields(text)
-        let steps = [Step.survey, .hold, .excuse, .seal(groups: fields.number("groups") ?? 0)]
+        let steps = [
+            fields["park"] == nil ? Step.survey : .park, .hold, .excuse,
+            .seal(groups: fields.number("groups") ?? 0, isRestart: fields["restart"] != nil),
+        ]
         guard let epoch: UInt64 = fields.number("epoch"), let timeout = fields.duration("timeout"),
             let step = steps.first(where: { $0.word == fields["step"] })
         else { return nil }
-        self.init(epoch: epoch, step, timeout: timeout)
+        let slots = fields["slots"]?.split(separator: ",").compactMap {
+            pair -> (ConnectionSlots.Scope, Int)? in
+            let numbers = pair.split(separator: ":").compactMap { UInt32($0) }
+            return numbers.count == 2 ? (.init(value: numbers[0]), Int(numbers[1])) : nil
+        }
+        self.init(epoch: epoch, step, timeout: timeout, slots: slots.map { Dictionary($0) { $1 } })
     }
 
+    /// A proxy of release 0.4 takes `park` for a survey.
     public var text: String {
-        let text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout.nanoseconds)"
-        if case .seal(let groups) = step { return text + " groups=\(groups)" }
-        return text
+        var text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout.nanoseconds)"
+        if step == .park { text += " park=1" }
+        if case .seal(let groups, let isRestart) = step {
+            text += " groups=\(groups)\(isRestart ? " restart=1" : "")"
+        }
+        guard let slots else { return text }
+        return text + " slots=" + slots.map { "\($0.key.value):\($0.value)" }.sorted().joined(separator: ",")
     }
 }
 
 extension SessionOrder.Step {
+    var isSurvey: Bool { self == .survey || self == .park }
+
     fileprivate var word: String {
         switch self {
-        case .survey: "survey"
+        case .survey, .park: "survey"
         case .hold: "hold"
         case .excuse: "excuse"
         case .seal: "seal"
@@ -128,11 +157,14 @@ public struct SessionTally: Equatable, Sendable {
     public var unmovable: [SessionObstacle: Int] = [:]
     /// The number of workers that hold a session that listens.
     public var groups = 0
+    /// Of a survey: the idle sessions that it has not got to.
+    public var unread = 0
 
     public init() {}
 
     public mutating func add(_ other: SessionTally) {
         (movable, busy, groups) = (movable + other.movable, busy + other.busy, groups + other.groups)
+        unread += other.unread
         unmovable.merge(other.unmovable, uniquingKeysWith: +)
     }
 
@@ -141,6 +173,7 @@ public struct SessionTally: Equatable, Sendable {
         let count = { (key: String) in (fields.number(key) as UInt32?).map { Int($0) } }
         guard let movable = count("movable"), let busy = count("busy") else { return nil }
         (self.movable, self.busy, groups) = (movable, busy, count("groups") ?? 0)
+        unread = count("unread") ?? 0
         for obstacle in SessionObstacle.allCases { unmovable[obstacle] = count(obstacle.rawValue) }
     }
 
@@ -149,6 +182,7 @@ public struct SessionTally: Equatable, Sendable {
             unmovable[kind].map { " \(kind.rawValue)=\($0)" }
         }
         return "movable=\(movable) busy=\(busy) groups=\(groups)\(reasons.joined())"
+            + (unread > 0 ? " unread=\(unread)" : "")
     }
 }
 
@@ -178,6 +212,7 @@ extension SessionTally {
             case .unmovable(let obstacle): unmovable[obstacle, default: 0] += 1
             case nil: break
             }
+            if forSurvey, kept.awaitsSurvey { unread += 1 }
             if kept.phase == .held, kept.move?.isListener == true { groups = 1 }
         }
     }
@@ -195,7 +230,7 @@ extension KeptSession {
         switch phase {
         case .held, .flushing, .detached, .asking: return .movable
         case .connecting: return session.isWaiting ? .movable : .busy
-        case .reading, .loggingIn, .restoring, .listening: return .busy
+        case .preparing, .reading, .loggingIn, .restoring, .listening: return .busy
         case .greeting, .relaying:
             if !transcript.isLoggedIn { return answeredAt.elapsed < Limit.answer ? .busy : nil }
             return isReplication || transcript.isConfused ? knownObstacle.map(Standing.unmovable) : .busy

@@ -51,7 +51,8 @@ struct KeptRecord: Equatable, @unchecked Sendable {
         let flags = [
             ("tls", isEncrypted), ("batch", transcript.isBatchOpen), ("answer", transcript.hasAnswerBegun),
             ("challenged", transcript.login.wasChallenged), ("incomplete", transcript.settings.isIncomplete),
-            ("unread", transcript.hasUnreadPast),
+            ("unread", transcript.hasUnreadPast), ("failed", transcript.isBatchFailed),
+            ("unlisted", transcript.prepared.isIncomplete),
         ]
         return [
             ("startup", list([startup])), ("flags", flags.filter(\.1).map(\.0).joined(separator: ",")),
@@ -66,6 +67,9 @@ struct KeptRecord: Equatable, @unchecked Sendable {
             ("calls", list(calls.map { $0 + [0] + $1.name.bytes + [0] + $1.isLocal.bytes })),
             ("words", list([transcript.scanner.words.bytes])),
             ("hazards", "\(transcript.settings.hazards.rawValue)"), ("rotations", rotations.text),
+            ("prepared", list([transcript.prepared.recordBytes])),
+            ("dialects", list([[UInt8](packing: transcript.prepared.dialects.map(\.values))])),
+            ("dormant", list(transcript.prepared.dormant.values.map(\.bytes))),
         ]
     }
 
@@ -106,6 +110,15 @@ struct KeptRecord: Equatable, @unchecked Sendable {
                 .insert(SettingCall(name: SQLValue(bytes: parts[1]), isLocal: SQLValue(bytes: parts[2])))
         }
         for body in list("parameters") { _ = transcript.note(parameter: Frame("S", body)) }
+        (transcript.isBatchFailed, transcript.prepared.isIncomplete) = (
+            flags.contains("failed"), flags.contains("unlisted")
+        )
+        transcript.prepared.recordBytes = list("prepared").first ?? []
+        transcript.prepared.dialects = (list("dialects").first?.unpacked ?? []).map(Dialect.init)
+        for bytes in list("dormant") {
+            guard let statement = DormantStatement(bytes: bytes) else { return nil }
+            transcript.prepared.dormant[statement.key] = statement
+        }
         transcript.cancelKey = list("client_key").first ?? []
         transcript.login.wasChallenged = flags.contains("challenged")
         transcript.login.exchange = list("exchange").first ?? []

@@ -14,6 +14,8 @@ enum Limit {
     static let refusing = Duration.seconds(5)
     /// How long a client may take to close after it was refused or its server has closed.
     static let leaving = Duration.seconds(2)
+    /// How long it may take to read what it was sent before that.
+    static let lingering = Duration.seconds(300)
     /// What a client may send before it is connected; more stays in the kernel.
     static let handshakeBytes = 16 * 1024
     /// How many clients of one worker may have sent only a part of their first packet.
@@ -79,6 +81,14 @@ enum Limit {
     /// The most of a Parse or Bind that is looked at, and of an unnamed statement that has been executed.
     static let statementBytes = 1 << 20
     static let executedStatementBytes = 8 * 1024
+    /// The beginning of a message, in which its names are looked for.
+    static let nameBytes = 1024
+    /// The prepared statements of a session, and the different settings under which they were read.
+    static let statements = 16384
+    static let dialects = 128
+    /// The results that a held client has not read, for each session and for all of a worker.
+    static let unreadBytes = 12 << 20
+    static let allUnreadBytes = 64 << 20
     /// The names of custom settings, for each session and each database.
     static let settingNames = 256
     static let settingNameBytes = 256
@@ -98,6 +108,21 @@ enum Limit {
     /// The sessions of one worker that are read, or restored, at a time while no client waits for them.
     static let readings = 2
     static let resumptions = 1
+    /// The same while a new client waits for their connection slots to be taken.
+    static let hurriedResumptions = 4
+    /// A session that is slower than this to come back holds up no other.
+    static let resumption = Duration.milliseconds(250)
+    /// The clients that wait have the new primary to themselves for this long.
+    static let headStart = Duration.milliseconds(500)
+    /// A session that was used more recently keeps its server until the hold.
+    static let idleness = Duration.seconds(1)
+    /// How often a session, and a listener, tries a primary that has no connection slot for it.
+    static let crowdedLogins = 8
+    static let crowdedListenerLogins = 3
+    /// Listeners are given up when none of a worker's has arrived for this long.
+    static let listenerStall = Duration.milliseconds(1500)
+    /// The limits on connections that one order names.
+    static let connectionLimits = 100
     /// How long a client may take to ask for `lastval()`, and how often it may under one hold.
     static let sequenceRead = Duration.milliseconds(50)
     static let sequenceReads = 3
@@ -105,6 +130,7 @@ enum Limit {
     static let shortestMove = Duration.seconds(10)
     /// The pace at which a worker looks after sessions that move.
     static let keeperStep = Duration.milliseconds(4)
+    static let slowKeeperStep = Duration.milliseconds(50)
     /// How long TLS passes through untried after a server has shown a certificate whose key the proxy lacks.
     static let foreignCertificate = Duration.seconds(5)
 }

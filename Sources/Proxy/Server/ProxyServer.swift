@@ -310,6 +310,7 @@ extension ProxyServer: ControlSocketDelegate {
     func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void) {
         let workers = workers.filter { $0.purpose == .writes }
         guard !workers.isEmpty else { return done(SessionTally()) }
+        if let slots = order.slots { cancelHandler.slots.share(slots) }
         FanIn<SessionTally>.run(workers.count, on: loop, { workers[$0].take(order, $1) }) { tallies in
             done(tallies.reduce(into: SessionTally()) { $0.add($1) })
         }

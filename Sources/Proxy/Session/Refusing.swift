@@ -1,3 +1,4 @@
+internal import Glibc
 internal import Platform
 
 /// How a session refuses its client.
@@ -38,16 +39,30 @@ extension Session {
         leave()
     }
 
-    /// The client has been told the end, and has a moment to close.
+    /// The client is being told the end, and has a moment to close once it has got all.
     func leave() {
         closeServer()
-        received = []
-        stage = .leaving
-        setTimer(.after(Limit.leaving)) { $0.end() }
-        wantClient(.read)
+        (received, stage, slot) = ([], .leaving, nil)
+        awaitClose(until: .after(Limit.lingering))
+        wantClient(toClient.isBlocked ? [.read, .write] : .read)
     }
 
-    func discard() {
+    /// The next statement of a client would make a closed socket drop what it has yet to send.
+    private func awaitClose(until end: Deadline) {
+        setTimer(.after(Limit.leaving)) { session in
+            var queued: Int32 = 0
+            let hasQueue = ioctl(session.client.fd, UInt(TIOCOUTQ), &queued) == 0 && queued > 0
+            if end.isPast || !hasQueue && !session.toClient.isBlocked { return session.end() }
+            session.awaitClose(until: end)
+        }
+    }
+
+    func linger(_ ready: Readiness) {
+        if ready.contains(.write), toClient.isBlocked {
+            guard toClient.flush(to: client.fd) == .goOn else { return end() }
+            if !toClient.isBlocked { wantClient(.read) }
+        }
+        guard ready.contains(.read) else { return }
         switch try? Sockets.read(client.fd, into: worker.buffer) {
         case .bytes, .wouldBlock: return
         case .closed, nil: end()

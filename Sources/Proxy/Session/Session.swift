@@ -86,6 +86,9 @@ final class Session {
     var kept: KeptSession?
     /// Set while this connection may carry the cancel of a held statement.
     var unread: UnreadConnections.Entry?
+    /// Of a client that has come during a move: its connection slot, and the scopes in which it needs none.
+    var slot: ConnectionSlots.Loan?
+    var clearedScopes: [ConnectionSlots.Scope] = []
     /// These are set where the proxy ends TLS.
     var clientTLS: TLSLeg?
     var serverTLS: TLSLeg?
@@ -133,7 +136,7 @@ final class Session {
     /// Closes both sides.
     func end() {
         setTimer(nil)
-        unread = nil
+        (unread, slot) = (nil, nil)
         if stage != .signalling { withdrawCancel() }
         wantClient([])
         dropKept()
@@ -190,7 +193,7 @@ final class Session {
         case .greeting:
             startTalking()
             relayClient(ready)
-        case .leaving: discard()
+        case .leaving: linger(ready)
         // A client may close when it has said what it wants cancelled.
         case .cancelling, .signalling, .detached: wantClient([])
         case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .handshaking,

@@ -12,9 +12,21 @@ extension Session {
         if let arrival { return connectArrived(arrival) }
         let now = BootClock.now()
         let open = worker.keeper.bars(self) ? nil : worker.directive.target(forNewSessionsAt: now)
-        guard let target = open ?? (unread == nil ? nil : worker.keeper.excusingPrimary),
+        let draining = unread == nil ? kept?.move?.drainingPrimary : worker.keeper.excusingPrimary
+        guard let target = open ?? (draining == worker.directive.target ? draining : nil),
             asProbe || !worker.isFailing
-        else { return hold() }
+        else {
+            clearedScopes = []
+            return hold()
+        }
+        if kept == nil, packet == .session, worker.keeper.keeps(self),
+            !worker.keeper.newcomers.admit(self, with: received)
+        {
+            hold()
+            // Another session must try in its place.
+            if asProbe { worker.admitWaiting() }
+            return
+        }
         self.target = target
         if let pooler = pooler(beside: target) { return connect(to: pooler) }
         if case .route(let route) = worker.directive, route.keepsAddresses {
@@ -61,6 +73,8 @@ extension Session {
 
     func hold() {
         if packet.isCancel { return end() }
+        // By the next attempt other sessions may be absent.
+        if slot != nil, kept == nil { (slot, clearedScopes) = (nil, []) }
         if arrival != nil { return decline("the primary has changed") }
         if worker.holdReason == StandingHold.lasting.rawValue {
             return refuse(.nowhere(worker.purpose, StandingHold.lasting.rawValue))

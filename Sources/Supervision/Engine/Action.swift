@@ -34,6 +34,7 @@ enum Action: Hashable, Sendable {
     /// Step down without releasing the term, so that the lease runs out.
     case abdicate(String)
     case closeClients
+    indirect case orderProxies(MoveOrder)
     case markSwitchoverStopped
     case abandonSwitchover(String)
     case exit
@@ -70,6 +71,7 @@ extension Node {
         case .switchOverToRepair(let successor): return switchOverToRepair(to: successor)
         case .campaign: campaignToWake()
         case .closeClients: closeClients()
+        case .orderProxies(let order): orderProxies(order)
         case .markSwitchoverStopped: switchover.postgresStopped()
         case .abandonSwitchover(let reason): abandonSwitchover(because: reason)
         case .abdicate(let text): abdicate(text)

@@ -67,9 +67,12 @@ struct Jobs: Sendable {
         return foreground
     }
 
-    /// - Returns: the checkpoint of a switchover, if one runs.
+    /// - Returns: the checkpoint of a switchover, or its step with the clients, if one runs.
     mutating func cancelSwitchoverCheckpoint() -> Job? {
-        guard case .checkpoint(.some, _)? = checkpoint?.order else { return nil }
+        switch checkpoint?.order {
+        case .checkpoint(.some, _), .clients: break
+        default: return nil
+        }
         checkpoint?.isCancelled = true
         return checkpoint
     }

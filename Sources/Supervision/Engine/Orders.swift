@@ -24,7 +24,8 @@ extension Node {
     mutating func recordStart(of order: PostgresOrder) {
         func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
         switch order {
-        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource: return
+        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients:
+            return
         case .fetchSlots(let plan):
             let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
             record(.fetchSlots, .notice, "\(me) copies \(what), to load them when Postgres restarts")

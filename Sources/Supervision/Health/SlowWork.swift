@@ -20,7 +20,7 @@ extension Node {
 
     /// Whether slow work that will end goes on here, so that a command which waits for it has no timeout.
     var isProgressing: Bool {
-        isWorkingOffBacklog || switchover.run?.isClosed == false
+        isWorkingOffBacklog || switchover.run?.isClosed == false || sessionMove?.isPreparing == true
             || requests.restart?.phase == .checkpointing && jobs.checkpoint != nil
             || slowJobs.contains {
                 !standsStill($0) && ($0.progress != nil || jobs.failure(of: $0.order.kind) == nil)

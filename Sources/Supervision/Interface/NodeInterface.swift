@@ -25,6 +25,8 @@ public enum NodeEvent: Sendable {
     case postgresProgress(JobID, String, isWaiting: Bool = false)
     /// Something that a running order did and that belongs in the event history.
     case postgresNoted(JobID, String)
+    /// What the proxies have said to the `MoveOrder` of that number. Those that were silent are missing.
+    case proxiesAnswered(UInt64, [MoveAnswer])
     case requested(RequestID, Command)
 }
 
@@ -46,6 +48,7 @@ public enum NodeEffect: Hashable, Sendable {
     /// Cancel a running order as soon as possible (a clone whose source is gone).
     case cancelOrder(JobID)
     case route(Route)
+    indirect case orderProxies(MoveOrder)
     /// The peers to keep links to.
     case connect([PeerAddress])
     indirect case answer(RequestID, CommandAnswer)

@@ -14,6 +14,8 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case tendSlots = "tend-slots"
     case fetchSlots = "fetch-slots"
     case checkpoint
+    case prepareClients = "prepare-clients"
+    case drain
     case archive
     case makeRoom = "make-room"
     case surveySource = "survey-source"
@@ -40,10 +42,10 @@ public enum OrderKind: String, CaseIterable, Sendable {
     public var lane: Lane {
         switch self {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
-            .fetchWAL, .convert, .relink, .install, .undoUpgrade:
+            .fetchWAL, .convert, .relink, .install, .undoUpgrade, .drain:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
-        case .checkpoint, .makeRoom, .surveySource: .checkpoint
+        case .checkpoint, .makeRoom, .surveySource, .prepareClients: .checkpoint
         case .archive: .archive
         case .prepareUpgrade, .tendUpgrade, .tidyUpgrade: .upgrade
         }
@@ -66,6 +68,8 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"
         case .checkpoint: "running a checkpoint"
+        case .prepareClients: "preparing the sessions for the stop"
+        case .drain: "draining sessions"
         case .archive: "archiving WAL"
         case .makeRoom: "freeing disk space"
         case .surveySource: "asking the source"
@@ -97,6 +101,7 @@ extension PostgresOrder {
         case .tendSlots: .tendSlots
         case .fetchSlots: .fetchSlots
         case .checkpoint: .checkpoint
+        case .clients(let step): step.kind
         case .archive: .archive
         case .makeRoom: .makeRoom
         case .surveySource: .surveySource
@@ -113,7 +118,7 @@ extension PostgresOrder {
         case .rewind(let plan): plan.source
         case .fetchWAL(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource, .clients:
             nil
         }
     }

@@ -46,6 +46,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     /// `CheckpointRounds` says and switch to a new WAL segment. The Postgres at `warming` reads meanwhile
     /// what is in this one's shared buffers.
     case checkpoint(successor: String? = nil, warming: Upstream? = nil)
+    /// On the primary: one step of a `SessionMove`.
+    case clients(ClientStep)
     /// On the primary: archive what former primaries have left, and find how far the archive is complete.
     case archive(ArchivePlan)
     /// Free the disk space that the agent can do without, and find what takes the rest.
@@ -211,6 +213,10 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var drainTime = Duration.zero
     /// After a `checkpoint` with a successor: `CheckpointRounds.shortest`.
     public var checkpointTime: Duration?
+    /// After a `checkpoint`: how many client sessions were idle throughout.
+    public var idleSessions = 0
+    /// After `clients(.count)`.
+    public var freeSlots: [FreeSlots] = []
     /// After `archive`.
     public var archive: ArchiveOutcome?
     /// After `surveySource`.

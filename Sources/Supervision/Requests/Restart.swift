@@ -11,11 +11,14 @@ extension Rule {
 
     static let restartPostgres = Rule(
         name: "restart-postgres", why: "An operator asked for a restart of Postgres.",
-        applies: { $0.requests.restart?.phase == .readyToStop && $0.refusalToRestart == nil },
+        applies: {
+            $0.requests.restart?.phase == .readyToStop && $0.refusalToRestart == nil && $0.isReadyForStop
+        },
         action: { node in
             .order(
                 .stop(
-                    bound: node.settings.stopTimeout, leavingBehind: node.standbysLeftBehind,
+                    bound: node.settings.stopTimeout, draining: node.restOfDrain ?? .zero,
+                    leavingBehind: node.standbysLeftBehind,
                     isPatient: node.writesAsPrimary))
         })
 }
@@ -42,7 +45,9 @@ extension Node {
         if isReplayPaused { return PostgresReport.replayPaused }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
-        if isLeader, !view.followsSource { return isOpen ? nil : "it is not open as primary yet" }
+        if isLeader, !view.followsSource {
+            return isOpen || isClosedForRestart ? nil : "it is not open as primary yet"
+        }
         return postgres.state == .standby ? nil : "it is \(postgres.state.rawValue)"
     }
 

@@ -72,6 +72,14 @@ struct Switchover: Sendable {
 
     mutating func checkpointBecameStale() { run?.expectsSlowShutdown = true }
 
+    /// The time that idle sessions take to leave does not count against the target.
+    mutating func preparingSessions(at now: Instant) { run?.progressedAt = now }
+
+    /// Checkpoints that stayed long would not become shorter.
+    mutating func repeatCheckpoint() {
+        if run?.phase == .preparing, run?.expectsSlowShutdown == false { run?.phase = .checkpointing }
+    }
+
     mutating func targetLags(by bytes: UInt64, at now: Instant) {
         guard let least = run?.leastLag, bytes < least else { return }
         run?.leastLag = bytes

@@ -35,7 +35,9 @@ extension Rule {
             let warming = node.view.joiningUpstream.flatMap { own in
                 successor.map { node.redirecting(own, to: $0) }
             }
-            return .order(.checkpoint(successor: successor?.synchronousName, warming: warming))
+            let isRepeated = node.switchover.run?.checkpointedAt != nil
+            return .order(
+                .checkpoint(successor: successor?.synchronousName, warming: isRepeated ? nil : warming))
         })
 
     static let switchoverAwaitCheckpoint = Rule(
@@ -78,7 +80,7 @@ extension Rule {
         name: "switchover-stop", why: "A fast shutdown sends all remaining WAL to the standbys.",
         applies: { $0.switchover.run?.isStopped == false && $0.isAlive },
         action: { node in
-            let (drain, left) = (node.settings.drainTimeout, node.standbysLeftBehind)
+            let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
             let successor = node.successorOfCutShutdown?.synchronousName
             return .order(
                 .stop(
@@ -124,6 +126,9 @@ extension Node {
         if isHeldForUpgrade, writesAsPrimary, settings.drainTimeout > .zero {
             return upgrading.since + settings.drainTimeout + switchoverStopTimeout
         }
+        if isClosedForRestart, writesAsPrimary {
+            return sessionMove?.drainEnd.map { $0 + settings.stopTimeout }
+        }
         guard let run = switchover.run, run.isClosed, !run.isStopped, writesAsPrimary else { return nil }
         return run.drainsUntil
     }
@@ -134,6 +139,7 @@ extension Node {
         // The proxies cut sessions at that time, and hundreds of backends need seconds to tell their clients.
         let end = now + settings.drainTimeout + max(switchoverStopTimeout, Node.usualStopTimeout)
         switchover.closeClients(drainingUntil: drains ? end : nil, at: now)
+        sessionMove?.close(draining: settings.drainTimeout, at: now)
         drive(.beat)
     }
 

@@ -8,7 +8,7 @@ final class ProxyQuestionHandler: PeerService {
     private let writeProbe: WriteProbe
     private let clients: ClientFinder
     private let audit: CancelAudit
-    private let barrier: ListenerBarrier
+    let barrier: ListenerBarrier
     /// The callers that wait for a commit that began after they asked. Once it is done, all earlier WAL is
     /// replicated.
     private var waiting: [(since: Instant, answer: (ProxyAnswer) -> Void)] = []
@@ -62,7 +62,8 @@ final class ProxyQuestionHandler: PeerService {
             guard let document = node.document, document.keepsSessions else {
                 return answer(.admission(historyEnd: nil, verifier: nil))
             }
-            let end = document.historyEnd(of: since)?.bytes
+            // The session itself finds out whether this primary has crashed since.
+            let end = since == question.epoch ? .max : document.historyEnd(of: since)?.bytes
             clients.findVerifier(of: role) { keys in
                 answer(.admission(historyEnd: end, verifier: keys.flatMap { Verifier($0) }))
             }
@@ -80,8 +81,13 @@ final class ProxyQuestionHandler: PeerService {
 
     private func mayAnswer(_ question: ProxyQuestion) -> Bool {
         if question.subject == .port || node.servedEpoch == question.epoch { return true }
-        // Statements still run during a drain, so cancels must find them. This answer releases no reply.
-        guard case .client = question.subject, let document = node.document else { return false }
+        // Statements still run during a drain, so cancels must find them, and they may wait for a parked
+        // session. These answers release no reply.
+        switch question.subject {
+        case .client, .admission: break
+        default: return false
+        }
+        guard let document = node.document else { return false }
         return document.primary?.member == node.me && document.currentLineage?.epoch == question.epoch
     }
 

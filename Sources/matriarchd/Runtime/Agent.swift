@@ -4,6 +4,7 @@ import Glibc
 import Peers
 import Platform
 import Postgres
+import Proxy
 import Supervision
 
 /// The interpreter: feeds the node what happens and carries out what it asks for. Nothing is decided here.
@@ -107,6 +108,7 @@ final class Agent {
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
+        executor.listenerMark = SessionOrder.listenerMark
         secrets?.follow(local.node.linkSecurity, committed: local.document)
         publisher.show(journal.newest)
     }
@@ -251,6 +253,10 @@ final class Agent {
         case .cancelOrder(let job): executor.cancel(job)
         case .route(let route):
             proxyLink?.route(route, local.node.document, peerProxies: helpers.peerProxies.list())
+        case .orderProxies(let order):
+            if case .seal(_, isRestart: true) = order.step { helpers.proxyHandler.barrier.expectRestart() }
+            helpers.sessionOrders.give(order) { [weak self] in self?.feed(.proxiesAnswered(order.number, $0))
+            }
         case .connect(let peers): network.setPeers(peers.map(\.target))
         case .answer(let request, let answer): answers.removeValue(forKey: request)?(answer)
         case .record(let event): keep(event)
@@ -272,9 +278,6 @@ final class Agent {
     }
 
     private func execute(_ job: JobID, _ order: PostgresOrder) {
-        // An upgrade drains too, and its next primary shares no WAL with this one.
-        let keepsSessions = local.document.map { $0.keepsSessions && !$0.isUpgradeUndecided } ?? false
-        executor.sessionMover = keepsSessions ? helpers.sessionOrders : nil
         executor.perform(
             job, order,
             messages: { [unowned self] message in

@@ -1,34 +1,18 @@
 import Config
 import Consensus
 import Platform
-import Postgres
 import Proxy
 import Supervision
 
-/// Gives the proxies of all members the primary's orders for their kept sessions, and passes such orders on
-/// to this node's proxy (docs/internals/sessions.md: A move).
-///
-/// `@unchecked Sendable`: other threads only call the methods of `SessionMover`, which post their work to the
-/// loop.
-final class SessionOrders: PeerService, @unchecked Sendable {
-    /// The time that an answer gets beyond the timeout of its order.
-    private static let margin = Duration.milliseconds(500)
-    private static let surveyTime = Duration.seconds(15)
-    /// Held sessions are excused after this time, and then for so long, in case a transaction waits for one.
-    private static let holdTime = Duration.seconds(1)
-    private static let excuseTime = Duration.milliseconds(100)
-    /// Before that the proxies read the waiting TLS connections, which may carry cancels.
-    private static let screeningTime = Duration.milliseconds(300)
-
-    /// The members that have answered each order of this switchover. No client waits for a silent one twice.
-    private var attentive: [MemberID]?
-    /// What the last hold has left.
-    private let held = Published(SessionTally())
+/// Brings the primary's orders for kept sessions to the proxies of all members, and passes such orders on to
+/// this node's proxy (docs/internals/sessions.md: A move).
+final class SessionOrders: PeerService {
+    private static let forecastTime = Duration.seconds(15)
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.keptSessions) { order, reply in
-            let deadline = BootClock.now() + order.timeout + Self.margin / 2
+            let deadline = BootClock.now() + order.timeout + MoveOrder.margin / 2
             guard let call = ProxyCall(in: node.configuration.runtimeDirectory, on: loop, until: deadline)
             else { return reply(SessionTally()) }
             call.give(order) { reply($0) }
@@ -40,7 +24,10 @@ final class SessionOrders: PeerService, @unchecked Sendable {
     /// What a switchover would do with the sessions, in sentences.
     func forecast(_ done: @escaping ([String]) -> Void) {
         guard let document = node.document, document.keepsSessions else { return done([]) }
-        give(.survey, to: reachable, timeout: Self.surveyTime) { tally, answered in
+        let order = SessionOrder(
+            epoch: document.currentLineage?.epoch ?? 0, .survey, timeout: Self.forecastTime)
+        give(order, to: reachable) { answers in
+            let tally = answers.reduce(into: SessionTally()) { $0.add($1.tally) }
             var lines = ["sessions that move to the new primary: \(tally.movable)"]
             if tally.busy > 0 {
                 lines.append(
@@ -50,66 +37,37 @@ final class SessionOrders: PeerService, @unchecked Sendable {
                 let count = tally.unmovable.values.reduce(0, +)
                 lines.append("sessions that end: \(count) (\(SessionObstacle.listed(tally.unmovable)))")
             }
-            let silent = document.members.map(\.id).filter { !answered.contains($0) }.map(\.name)
+            let silent = document.members.map(\.id).filter { !answers.map(\.member).contains($0) }.map(\.name)
             done(lines + silent.map { "the sessions through \($0) end: it does not answer, or is too old" })
         }
     }
 
-    private func give(
-        _ step: SessionOrder.Step, to members: [MemberID], timeout: Duration,
-        _ done: @escaping (SessionTally, _ answered: [MemberID]) -> Void
-    ) {
-        let epoch = node.document?.currentLineage?.epoch ?? 0
-        let order = SessionOrder(epoch: epoch, step, timeout: timeout)
-        peers.askAll(members, PeerRequests.keptSessions, order, within: timeout + Self.margin) { answers in
-            var (sum, answered) = (SessionTally(), [MemberID]())
-            for answer in answers.all {
-                guard let tally = answer.value else { continue }
-                sum.add(tally)
-                answered.append(answer.member)
+    func give(_ move: MoveOrder, _ done: @escaping ([MoveAnswer]) -> Void) {
+        let step: SessionOrder.Step =
+            switch move.step {
+            case .survey(let parks): parks ? .park : .survey
+            case .hold: .hold
+            case .excuse: .excuse
+            case .seal(let groups, let isRestart): .seal(groups: groups, isRestart: isRestart)
             }
-            done(sum, answered)
+        let slots = move.slots.map { all in
+            Dictionary(all.map { (ConnectionSlots.Scope(role: $0.role, database: $0.database), $0.count) }) {
+                min($0, $1)
+            }
+        }
+        give(SessionOrder(epoch: move.epoch, step, timeout: move.timeout, slots: slots), to: move.members) {
+            answers in
+            done(answers.map { MoveAnswer($0, busy: $1.busy, groups: $1.groups, unread: $1.unread) })
         }
     }
 
-    private func giveAndWait(_ step: SessionOrder.Step, timeout: Duration) -> SessionTally {
-        do {
-            return try loop.call(within: timeout + Self.margin * 2) { [self] reply in
-                give(step, to: step == .survey ? reachable : attentive ?? reachable, timeout: timeout) {
-                    self.attentive = $1
-                    reply($0)
-                }
-            } ?? SessionTally()
-        } catch {
-            Log.warning("the proxies get no order for their kept sessions: \(error)")
-            return SessionTally()
-        }
-    }
-}
-
-extension SessionOrders: SessionMover {
-    var listenerMark: String { SessionOrder.listenerMark }
-
-    func prepare(until deadline: Deadline) {
-        _ = giveAndWait(.survey, timeout: min(Self.surveyTime, deadline.remaining))
-    }
-
-    func hold(until deadline: Deadline) {
-        while true {
-            let left = deadline.remaining
-            // The last round is long enough for the transactions that excused sessions have begun.
-            let isLast = left < Self.holdTime * 2
-            held.value = giveAndWait(.hold, timeout: isLast ? left : Self.holdTime)
-            if isLast || held.value.busy == 0 { return }
-            _ = giveAndWait(.excuse, timeout: Self.screeningTime)
-            Deadline.pause(Self.excuseTime)
-        }
-    }
-
-    func seal() {
-        let tally = held.value
-        if tally.groups > 0 || tally.busy > 0 {
-            _ = giveAndWait(.seal(groups: tally.groups), timeout: Self.holdTime)
+    private func give(
+        _ order: SessionOrder, to members: [MemberID],
+        _ done: @escaping ([(member: MemberID, tally: SessionTally)]) -> Void
+    ) {
+        peers.askAll(members, PeerRequests.keptSessions, order, within: order.timeout + MoveOrder.margin) {
+            answers in
+            done(answers.all.compactMap { answer in answer.value.map { (answer.member, $0) } })
         }
     }
 }

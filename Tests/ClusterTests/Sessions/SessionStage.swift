@@ -70,6 +70,40 @@ struct SessionStage {
         try cluster.until("\(node.name)'s proxy is replaced", within: Arena.timeout) { count() > before }
     }
 
+    /// Runs a program of `Tests/Drivers` on the first node's port, and takes each step when it is ready.
+    func play(_ program: String, _ steps: [() throws -> Void]) throws {
+        let (home, directory) = (cluster.nodes[0], try TemporaryDirectory("clients"))
+        let way = home.entrance
+        let words = [
+            "/usr/bin/python3", "\(SourceTree.root)/Tests/Drivers/\(program)", directory.path,
+            "host=\(way.address) user=\(way.user) password=\(way.password) dbname=postgres",
+        ]
+        let isOver = Published(false)
+        let clients = try Beside {
+            defer { isOver.value = true }
+            return try Tool.attempt(words, within: .seconds(400))
+        }
+        for (number, step) in steps.enumerated() {
+            try cluster.until("the clients are ready", within: Arena.timeout) {
+                isOver.value || access(directory.file("ready \(number)"), F_OK) == 0
+            }
+            try step()
+            try directory.write("", to: "done \(number)")
+        }
+        let outcome = try clients.value()
+        #expect(outcome.status == 0, "\(outcome.output)\(outcome.error)\(home.logTail())")
+    }
+
+    /// Sessions through all nodes, which have been idle long enough to be parked.
+    func crowd(_ count: Int, user: String = "app", after statement: String) throws -> [Session] {
+        let sessions = try (0..<count).map {
+            try open(cluster.nodes[$0 % 3], user: user, $0 % 2 == 0 ? [:] : Self.plain)
+        }
+        for session in sessions { try session.run(statement) }
+        pause(.seconds(1))
+        return sessions
+    }
+
     /// The sum of a metric over all nodes.
     func metric(_ name: String, label: String = "") throws -> Int {
         try cluster.nodes.flatMap { try $0.get("/metrics").body.split(separator: "\n") }

@@ -50,6 +50,9 @@ private struct Case {
             setup: ["select set_config('guard.' || 'own$er', 'b', false)"],
             check: "select owner from guarded"),
         Case(setup: ["prepare sum (int, bigint) as select $1 + $2"], check: "execute sum (1, 2)"),
+        Case(
+            setup: ["insert into notes (text) values ('once'); prepare two as select 2"], check: "execute two"
+        ),
         Case(setup: [#"listen "a ""b""""#], check: "select pg_listening_channels()"),
         Case(setup: ["create temp table gone ()", "drop table gone"]),
         Case(setup: ["select pg_advisory_xact_lock(1)"]),
@@ -62,14 +65,8 @@ private struct Case {
         Case(setup: ["set matriarch.keep_session = off"], ending: "keep_session"),
         Case(setup: [], ending: "keep_session", user: "shy"),
         Case(
-            setup: ["insert into notes (text) values ('once'); prepare two as select"],
+            setup: ["prepare two as select 1; deallocate two; prepare two as select 2"], check: "execute two",
             ending: "prepared statement"),
-        Case(
-            setup: ["prepare typed as select * from changing"], ending: "prepared statement",
-            meanwhile: "alter table changing alter value type float8"),
-        Case(
-            setup: ["prepare lost as insert into doomed default values"], ending: "prepared statement",
-            meanwhile: "drop table if exists doomed"),
         Case(
             setup: [], ending: "password was changed", user: "fickle",
             meanwhile: "alter role fickle password 'secret'"),
@@ -122,9 +119,9 @@ extension RealPostgres {
                 try stage.administer("create role \(role) login password 'secret'")
             }
             try stage.administer(
-                "alter role shy set matriarch.keep_session = off", "create table changing (value int)",
-                "create table doomed ()", "create table guarded as select unnest('{a,b}'::text[]) as owner",
-                "grant all on changing, doomed, guarded to app",
+                "alter role shy set matriarch.keep_session = off",
+                "create table guarded as select unnest('{a,b}'::text[]) as owner",
+                "grant all on guarded to app",
                 "alter table guarded enable row level security",
                 "create policy own on guarded using (owner = current_setting('guard.own$er', true))",
                 "create database computing")

@@ -153,6 +153,31 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func onlyIdleSessionsEndBeforeTheDrain() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let open = {
+                    try a.openRemote(
+                        "postgres", Instance.credentials.operatorPassword, ["application_name": "app"])
+                }
+                let (idle, busy) = (try (0..<30).map { _ in try open() }, try open())
+                _ = try busy.query("begin", until: Deadline.after(.seconds(30)))
+                _ = try a.sql("alter database postgres connection limit 50")
+                let context = a.context(Cancellation()) { _ in }
+                #expect(context.outcome(of: .checkpoint()).idleSessions == 30)
+                let slots = context.outcome(of: .clients(.count)).freeSlots
+                #expect(slots.map(\.database) == [nil, Array("postgres".utf8)])
+                #expect(slots.last.map { (15...18).contains($0.count) } == true, "\(slots)")
+                try a.perform(.clients(.endIdle))
+                #expect(
+                    !idle.contains { (try? $0.query("select", until: Deadline.after(.seconds(5)))) != nil })
+                _ = try busy.query("commit", until: Deadline.after(.seconds(5)))
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func aTransactionThatOutlastsTheDrainIsCut() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

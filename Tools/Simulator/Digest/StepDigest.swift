@@ -77,6 +77,7 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         case .route(.stay(let epoch, let host, let port, let until, let isSwitchover)):
             add("stay", with: epoch, host, port, until, isSwitchover)
         case .route(.hold(let reason, _)): add("hold", with: reason)
+        case .orderProxies(let order): add("proxies", with: order)
         case .connect(let peers): add("connect", with: peers)
         case .answer(let request, let answer): add("answer", with: request, answer)
         case .record(let event): add("record", with: event)
@@ -101,6 +102,7 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         case .postgresNoted: 12
         case .requested: 13
         case .readinessReported: 14
+        case .proxiesAnswered: 15
         }
     }
 }

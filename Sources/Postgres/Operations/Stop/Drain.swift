@@ -3,6 +3,14 @@ internal import Platform
 /// Ends client sessions between transactions before a planned stop (docs/internals/switchover.md: Stopping).
 struct Drain {
     let context: OperationContext
+    /// The last statement of the sessions that are neither ended nor waited for.
+    var sparing: String?
+
+    /// Of `pg_stat_get_activity`. The session of a backup may be in a checkpoint, and the backup is given up.
+    static let isClient = """
+        backend_type = 'client backend' and application_name <> '\(PostgresInstance.applicationName)'
+            and application_name not like 'pgBackRest [%'
+        """
 
     /// A busy client is between two transactions only for moments, and new clients wait until each was caught
     /// at one. So the looks follow each other closely at first.
@@ -29,9 +37,6 @@ struct Drain {
         let end = Deadline.after(limit)
         // Of a crowd: the transactions that are still waited for.
         var awaited: Set<Substring>?
-        // The sessions that no proxy keeps get the last of the time, whatever the others do.
-        context.sessionMover?.hold(until: .after(limit - min(limit / 5, Self.quickTime)))
-        defer { context.sessionMover?.seal() }
         let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let graceEnd = Deadline.after(context.instance.hasPooler ? limit / 5 : .zero)
         // A session that was idle for long may have been ended, so this opens another.
@@ -93,22 +98,17 @@ struct Drain {
         }
     }
 
-    /// The session of a backup is not waited for: it may be in a checkpoint, and the backup is given up.
-    ///
     /// - Returns: how many there are, and a name for each open transaction that meets `naming`.
     private func clientsLeft(ending condition: String, naming: String = "true", until end: Deadline)
         throws(PostgresError) -> (
             count: Int, open: [Substring]
         )
     {
-        let mark = context.sessionMover?.listenerMark.replacing(scalar: "'", with: "''")
+        let mark = sparing?.replacing(scalar: "'", with: "''")
         let question = """
             with client as (
                 select pid, state, xact_start, backend_xid, wait_event from pg_stat_get_activity(null)
-                where backend_type = 'client backend'
-                    and application_name <> '\(PostgresInstance.applicationName)'
-                    and application_name not like 'pgBackRest [%'
-                    \(mark.map { "and query <> '\($0)'" } ?? ""))
+                where \(Self.isClient) \(mark.map { "and query <> '\($0)'" } ?? ""))
             select count(*), string_agg(pid || ' ' || xact_start, ',') filter (where \(naming)),
                 count(case when \(condition) then pg_terminate_backend(pid) end)
             from client

@@ -8,8 +8,6 @@ struct PrepareStop {
     /// The next primary's Postgres, which is prewarmed during the first checkpoint.
     var warming: Upstream?
 
-    /// The time in which the proxies read their idle sessions.
-    private static let surveyTime = Duration.seconds(20)
     private static let progressInterval = Duration.seconds(1)
     /// Resending this much of a segment takes no noticeable time.
     private static let negligibleBytes = 1 << 20
@@ -23,9 +21,9 @@ struct PrepareStop {
     private static let mostPieces = 64
 
     /// - Returns: `CheckpointRounds.shortest`.
-    @discardableResult
-    func run(in context: OperationContext) throws -> Duration? {
+    func run(in context: OperationContext, idleSessions: inout Int) throws -> Duration? {
         let session = try context.openSession()
+        let idle = try IdleSessions.names(on: session, until: context.deadline)
         var rounds = CheckpointRounds()
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
@@ -33,8 +31,9 @@ struct PrepareStop {
         if let bytes = prewarm?.finish(), bytes > 0 {
             Log.info("prewarmed the next primary", [("bytes", "\(bytes)")])
         }
+        idleSessions = try IdleSessions.names(on: session, until: context.deadline).count(
+            where: idle.contains)
         guard let successor else { return nil }
-        context.sessionMover?.prepare(until: .after(Self.surveyTime))
         // Where the disk can't keep up, more WAL only sets the successor back.
         guard rounds.hasBecomeShort else { return rounds.shortest }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value

@@ -4,8 +4,7 @@ internal import Platform
 /// unnamed one stays. The first column of each row says what the row is.
 struct Dialogue {
     static let statementName = "matriarch proxy"
-    private static let name = [UInt8](statementName) + [0]
-    private static let textType: UInt32 = 25
+    private static let name = [UInt8](statementName)
 
     struct Failure {
         /// What a failure of the batch means for the session; nil when that depends on the error.
@@ -21,8 +20,6 @@ struct Dialogue {
     private var answeredBatches = 0
     private var answerBytes = 0
     private var rows: [[[UInt8]?]] = []
-    /// For each Describe: the bodies of ParameterDescription and RowDescription.
-    private(set) var descriptions: [StatementShape] = []
     private(set) var failures: [Failure] = []
     /// Until then a ReadyForQuery answers a Sync of the client.
     private(set) var hasBegun = false
@@ -32,19 +29,13 @@ struct Dialogue {
     mutating func run(_ statement: String, _ parameters: [UInt8]...) { run([UInt8](statement), parameters) }
 
     mutating func run(_ statement: [UInt8], _ parameters: [[UInt8]] = []) {
-        let count = UInt16(parameters.count).bigEndianBytes
         if statement != prepared {
             closeStatement()
-            let types = parameters.flatMap { _ in Self.textType.bigEndianBytes }
-            send(Frame("P", Self.name + statement + [0] + count + types))
+            send(Frame.parse(statement, as: Self.name, textParameters: parameters.count))
             prepared = statement
         }
-        let values = parameters.flatMap { UInt32($0.count).bigEndianBytes + $0 }
-        send(Frame("B", [0] + Self.name + [0, 0] + count + values + [0, 0]))
-        send(Frame("E", [0, 0, 0, 0, 0]))
+        request += Frame.execution(of: Self.name, in: [], parameters)
     }
-
-    mutating func describe(_ statement: [UInt8]) { send(Frame("D", [UInt8(ascii: "S")] + statement + [0])) }
 
     mutating func send(_ frame: Frame) { request += frame.bytes }
 
@@ -71,7 +62,7 @@ struct Dialogue {
         return exchange(&request, with: [])
     }
 
-    private mutating func closeStatement() { send(Frame("C", [UInt8(ascii: "S")] + Self.name)) }
+    private mutating func closeStatement() { send(Frame("C", [UInt8(ascii: "S")] + Self.name + [0])) }
 
     // MARK: The answer
 
@@ -89,8 +80,6 @@ struct Dialogue {
                     obstacle: batches[answeredBatches], state: frame.field("C"), message: frame.field("M")))
         case _ where answerBytes >= Limit.imageBytes: break
         case "D": rows.append(frame.values())
-        case "t": descriptions.append(StatementShape(parameters: frame.body))
-        case "T" where !descriptions.isEmpty: descriptions[descriptions.count - 1].columns = frame.body
         default: break
         }
     }
@@ -107,8 +96,19 @@ struct Dialogue {
     }
 }
 
-/// The types of a prepared statement's parameters and columns, as Postgres describes them.
-struct StatementShape: Equatable {
-    let parameters: [UInt8]
-    var columns: [UInt8] = []
+extension Frame {
+    private static let textType: UInt32 = 25
+
+    static func parse(_ text: [UInt8], as name: [UInt8], textParameters count: Int) -> Frame {
+        let types = (0..<count).flatMap { _ in textType.bigEndianBytes }
+        return Frame("P", name + [0] + text + [0] + UInt16(count).bigEndianBytes + types)
+    }
+
+    /// A Bind and an Execute.
+    static func execution(of statement: [UInt8], in portal: [UInt8], _ parameters: [[UInt8]]) -> [UInt8] {
+        var bind = portal + [0] + statement + [0, 0, 0]
+        bind += UInt16(parameters.count).bigEndianBytes
+        bind += parameters.flatMap { UInt32($0.count).bigEndianBytes + $0 }
+        return Frame("B", bind + [0, 0]).bytes + Frame("E", portal + [0, 0, 0, 0, 0]).bytes
+    }
 }

@@ -1,4 +1,7 @@
-/// Reads a `SessionImage` from an idle session in a few dialogues, and changes nothing in it.
+internal import Platform
+
+/// Reads a `SessionImage` from an idle session in a few dialogues. It changes nothing in the session, and
+/// locks none of the database's tables.
 struct ImageReading {
     private enum Round { case lists, sources, uses, details, hiddenSettings }
 
@@ -18,7 +21,9 @@ struct ImageReading {
     private static let lists = """
         select 'identity', current_setting('role'), current_setting('session_authorization')
         union all select 'position', (pg_current_wal_insert_lsn() - '0/0')::text, null
-        union all select case when from_sql then 'prepare' else 'parse' end, name, statement
+        union all \(SessionImage.recoveryQuery)
+        union all select case when from_sql then 'prepare' else 'parse' end, name,
+            concat(parameter_types::oid[], statement)
         from pg_prepared_statement() where name <> '\(Dialogue.statementName)'
         union all \(CodeQueries.version)
         union all select 'channel', pg_listening_channels(), null
@@ -105,11 +110,34 @@ struct ImageReading {
         image.settings = SessionImage.values(["set"], in: answered)
         image.expected = SessionImage.values(["set", "given"], in: answered)
         image.channels = answered.rows("channel").map(\.name)
-        image.statements = ["prepare", "parse"].flatMap { kind in
-            answered.rows(kind).map {
-                .init(name: $0.name, text: $0.value ?? [], isFromSQL: kind == "prepare")
+        image.recoveryEnd = SessionImage.recoveryEnd(in: answered)
+        try takeStatements(answered)
+    }
+
+    private mutating func takeStatements(_ answered: Dialogue) throws(SessionObstacle) {
+        for kind in ["prepare", "parse"] {
+            for case (let name, let value?) in answered.rows(kind) {
+                let list = value.prefix { $0 != UInt8(ascii: "}") }
+                let types = list.dropFirst().split(separator: UInt8(ascii: ","))
+                    .map { UInt32(String(decoding: $0, as: UTF8.self)) ?? 0 }
+                image.statements.append(
+                    DormantStatement(
+                        name, text: Array(value.dropFirst(list.count + 1)),
+                        types: UInt16(clamping: types.count).bigEndianBytes + types.flatMap(\.bigEndianBytes),
+                        isFromSQL: kind == "prepare", in: transcript))
             }
         }
+        if let unnamed = transcript.prepared.dormant[.unnamed] {
+            image.statements.append(unnamed)
+        } else if case .known(let parse) = transcript.unnamed {
+            let text = parse.dropFirst().prefix { $0 != 0 }
+            image.statements.append(
+                DormantStatement(
+                    [], text: Array(text), types: Array(parse.dropFirst(text.count + 2)), isFromSQL: false,
+                    in: transcript))
+        }
+        // Two names differ only in case.
+        guard Set(image.statements.map(\.key)).count == image.statements.count else { throw .statement }
     }
 
     private var version: [UInt8] { listed.rows("version").first?.name ?? [] }
@@ -119,7 +147,6 @@ struct ImageReading {
         dialogue.transaction(failingAs: .unreadable) {
             // A large catalog takes longer than a session's own state.
             $0.run("set local statement_timeout = '6s'")
-            $0.run("set local lock_timeout = '2s'")
             // The answer serves other sessions too, so nothing of this one may shape it.
             for setting in [
                 "search_path = pg_catalog, pg_temp", "client_encoding = sql_ascii",
@@ -154,39 +181,19 @@ struct ImageReading {
             dialogue.run(SessionImage.customQuery, name)
             dialogue.sync(failingAs: nil)
         }
-        if !image.statements.isEmpty {
-            dialogue.transaction(failingAs: .statement) { [statements = image.statements] dialogue in
-                dialogue.run(Self.timeout)
-                for statement in statements { dialogue.describe(statement.name) }
-            }
-        }
         if listed.rows("schema").first?.name != [UInt8]("0") {
             dialogue.transaction(failingAs: .unreadable) { $0.run(Self.temporaryObjects) }
         }
-        guard case .known = transcript.unnamed else { return }
-        dialogue.run("begin isolation level read committed, read only")
-        dialogue.run(Self.timeout)
-        dialogue.describe([])
-        dialogue.run("select 'unnamed', null, null")
-        dialogue.sync(failingAs: nil)
-        dialogue.run("commit")
-        dialogue.sync(failingAs: .unreadable)
     }
 
     private mutating func takeDetails(_ answered: Dialogue) throws(SessionObstacle) {
         image.custom = answered.rows("custom")
         // A setting that the role may not even read is a library's, and `hiddenSettings` finds it.
         let hidden = answered.failures.prefix(names.count - image.custom.count)
-        guard hidden.allSatisfy({ $0.state == "42501" }),
-            answered.descriptions.count >= image.statements.count
-        else { throw .unreadable }
+        guard hidden.allSatisfy({ $0.state == "42501" }) else { throw .unreadable }
         let wish = image.custom.first { $0.name == [UInt8](SessionImage.optOut) }?.value ?? []
         // RESET leaves the empty text.
         guard wish.isEmpty || SQLValue.isTrue(wish) else { throw .optedOut }
-        for index in image.statements.indices { image.statements[index].shape = answered.descriptions[index] }
-        if case .known(let parse) = transcript.unnamed, !answered.rows("unnamed").isEmpty {
-            image.unnamed = answered.descriptions.last.map { (parse, $0) }
-        }
     }
 
     /// `pg_settings` hides some settings from a role that the session has changed to.

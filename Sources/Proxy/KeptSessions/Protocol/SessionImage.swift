@@ -2,17 +2,11 @@
 struct SessionImage {
     typealias Values = [[UInt8]: [UInt8]]
 
-    struct Statement {
-        let name: [UInt8]
-        let text: [UInt8]
-        /// It was made by PREPARE, and the text is the whole query string.
-        let isFromSQL: Bool
-        var shape = StatementShape(parameters: [])
-    }
-
     /// The primary that it was read from, and the end of its WAL by then.
     var epoch: UInt64
     var position: UInt64 = 0
+    /// Where that server's recovery had ended; nil if it had started without one.
+    var recoveryEnd: UInt64?
     /// What SET has changed.
     var settings: Values = [:]
     /// Those, and what the session got from its login, its role and its database.
@@ -21,8 +15,8 @@ struct SessionImage {
     var custom: [(name: [UInt8], value: [UInt8]?)] = []
     var role: [UInt8] = []
     var authorization: [UInt8] = []
-    var statements: [Statement] = []
-    var unnamed: (parse: [UInt8], shape: StatementShape)?
+    /// The unnamed one is among them, if it is certain.
+    var statements: [DormantStatement] = []
     var channels: [[UInt8]] = []
 
     /// A session opts out by setting this to anything but true.
@@ -41,6 +35,14 @@ struct SessionImage {
                 all ('{transaction_isolation,transaction_read_only,transaction_deferrable}')
         """
     static let customQuery = "select 'custom', $1, pg_catalog.current_setting($1, true)"
+    static let recoveryQuery = """
+        select 'recovery',
+            pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::pg_catalog.text, null
+        """
+
+    static func recoveryEnd(in dialogue: Dialogue) -> UInt64? {
+        dialogue.rows("recovery").first.flatMap { UInt64(String(decoding: $0.name, as: UTF8.self)) }
+    }
 
     /// The built-in settings among rows of these kinds. A library's settings count as custom ones, since the
     /// next server loads it later.
@@ -56,11 +58,6 @@ struct SessionImage {
         dialogue.transaction(failingAs: .setting) { restoreSettings(in: &$0, for: user) }
         if !statements.isEmpty || !channels.isEmpty {
             dialogue.transaction(failingAs: .statement) { restoreStatements(in: &$0) }
-        }
-        if let unnamed {
-            dialogue.send(Frame("P", unnamed.parse))
-            dialogue.describe([])
-            dialogue.sync(failingAs: nil)
         }
         return dialogue
     }
@@ -78,20 +75,18 @@ struct SessionImage {
         for case (let name, let value?) in custom { dialogue.run(change, name, value) }
         for (name, _) in custom { dialogue.run(Self.customQuery, name) }
         dialogue.run(Self.settingsQuery)
+        dialogue.run(Self.recoveryQuery)
         if authorization != user { dialogue.run(set, [UInt8]("session_authorization"), authorization) }
         dialogue.run(set, roleName, role)
     }
 
     private func restoreStatements(in dialogue: inout Dialogue) {
         for statement in statements {
-            // Parse refuses a query string with other statements beside the PREPARE.
-            if statement.isFromSQL {
-                dialogue.run(statement.text)
-            } else {
-                dialogue.send(
-                    Frame("P", statement.name + [0] + statement.text + [0] + statement.shape.parameters))
+            if statement.isSimple, let text = statement.text {
+                dialogue.send(statement.parse(text, as: statement.name))
+            } else if !statement.name.isEmpty {
+                dialogue.send(statement.parse(DormantStatement.standIn, as: statement.name))
             }
-            dialogue.describe(statement.name)
         }
         let quote = UInt8(ascii: "\"")
         for channel in channels {
@@ -99,15 +94,15 @@ struct SessionImage {
         }
     }
 
-    /// Checks the answered restoration.
-    ///
-    /// - Returns: whether the unnamed statement is there as it was.
-    func verify(_ dialogue: Dialogue) throws(SessionObstacle) -> Bool {
+    /// Checks the answered restoration on the primary of that epoch.
+    func verify(_ dialogue: Dialogue, at epoch: UInt64) throws(SessionObstacle) {
         if let obstacle = dialogue.obstacle { throw obstacle }
+        // The same primary may have crashed since, and lost commits that it had not flushed.
+        if epoch == self.epoch, let end = Self.recoveryEnd(in: dialogue), end != recoveryEnd, end < position {
+            throw .history
+        }
         guard Self.values(["set", "given"], in: dialogue) == expected,
             dialogue.rows("custom").elementsEqual(custom, by: ==)
         else { throw .setting }
-        guard dialogue.descriptions.starts(with: statements.map(\.shape)) else { throw .statement }
-        return unnamed != nil && dialogue.descriptions.dropFirst(statements.count).first == unnamed?.shape
     }
 }

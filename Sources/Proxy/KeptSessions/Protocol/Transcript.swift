@@ -20,11 +20,15 @@ struct Transcript {
     var unanswered = 1
     /// The client has sent messages that only a Sync completes.
     var isBatchOpen = false
+    /// How many of those the server has yet to answer, and whether it has failed one and skips the others.
+    private(set) var openRequests = 0
+    var isBatchFailed = false
     /// The server has answered something since its last ReadyForQuery.
     var hasAnswerBegun = false
     /// Of the last ReadyForQuery; 0 during the login.
     var status: UInt8 = 0
     var unnamed = Unnamed.none
+    var prepared = PreparedStatements()
     var settings = SettingNames()
     var scanner = StatementScanner()
     /// The prepared statements whose parameters say which setting they change, or for how long.
@@ -40,6 +44,7 @@ struct Transcript {
 
     private var fromClient = FrameCollector()
     private var fromServer = FrameCollector()
+    private var names = FrameCollector()
 
     var isLoggedIn: Bool { status != 0 }
     var isConfused: Bool { client.isLost || server.isLost || unanswered < 0 }
@@ -50,9 +55,10 @@ struct Transcript {
             && client.isBetweenMessages && server.isBetweenMessages
     }
 
-    /// Whether a message has been collected in part.
+    /// Whether a message has been collected in part, or an open batch answered in part.
     var isCollecting: Bool {
-        client.unfinished.map { $0 == "Q" || collects($0) } == true || server.unfinished == "S"
+        client.unfinished.map { "QBD".unicodeScalars.contains($0) || collects($0) } == true
+            || server.unfinished == "S" || openRequests > 0 && !isBatchFailed
     }
 
     // MARK: The client
@@ -60,17 +66,18 @@ struct Transcript {
     /// - Parameters:
     ///   - holding: stops before a message that may begin another transaction.
     ///   - passingOne: lets the first such message through.
-    /// - Returns: how many bytes may go to the server.
+    /// - Returns: how many bytes may go to the server. They also end before the use of a dormant statement.
     mutating func takeFromClient(_ bytes: Bytes, holding: Bool = false, passingOne: Bool = false) -> Int {
         var offset = 0
         while offset < bytes.count {
             if holding, !passingOne || offset > 0, mayBeginTransaction(bytes[offset]) { break }
+            if use(by: Bytes(rebasing: bytes[offset...])) != .nothing { break }
             if let piece = client.next(in: bytes, at: &offset) { take(client: piece) }
         }
         return offset
     }
 
-    private func mayBeginTransaction(_ type: UInt8) -> Bool {
+    func mayBeginTransaction(_ type: UInt8) -> Bool {
         guard client.isBetweenMessages, !isBatchOpen, !isConfused else { return false }
         if "dcfpSHX".utf8.contains(type) { return false }
         return unanswered > 0 || status == UInt8(ascii: "I")
@@ -87,6 +94,7 @@ struct Transcript {
 
     private mutating func take(client piece: FrameReader.Piece) {
         if piece.isFirst { count(piece.type) }
+        if !isBatchFailed { noteNames(in: piece) }
         if piece.type == "Q" || piece.type == "P" { scan(piece) }
         guard collects(piece.type), var frame = fromClient.take(piece, limit: Limit.statementBytes) else {
             return
@@ -107,8 +115,21 @@ struct Transcript {
         }
     }
 
+    private mutating func noteNames(in piece: FrameReader.Piece) {
+        let type = piece.type
+        guard type == "B" || type == "D" || type == "P" || type == "C" else { return }
+        if piece.isFirst, piece.isLast { return prepared.take(client: type, piece.body, ahead: unanswered) }
+        names.take(piece, limit: Limit.nameBytes)?.body.withUnsafeBytes {
+            prepared.take(client: type, $0, ahead: unanswered)
+        }
+    }
+
     private mutating func scan(_ piece: FrameReader.Piece) {
         scanner.take(piece, into: &settings)
+        if piece.isLast, !scanner.changes.isEmpty, !isBatchFailed {
+            let isQuery = piece.type == "Q"
+            prepared.take(scanner, isQuery: isQuery, ahead: unanswered - (isQuery ? 1 : 0))
+        }
         guard piece.isLast, !scanner.executed.isEmpty else { return }
         for (name, calls) in namingStatements where scanner.executed.contains(SQLWord(name)) {
             for call in calls { settings.add(call) }
@@ -128,17 +149,23 @@ struct Transcript {
     private mutating func count(_ type: Unicode.Scalar) {
         switch type {
         case "Q", "F":
-            (unanswered, isBatchOpen) = (unanswered + 1, false)
-            if type == "Q" { unnamed = .none }
-        case "S" where isBatchOpen: (unanswered, isBatchOpen) = (unanswered + 1, false)
+            closeBatch()
+            guard type == "Q" else { break }
+            unnamed = .none
+            prepared.forgetUnnamed()
+        case "S" where isBatchOpen: closeBatch()
         case "E":
-            isBatchOpen = true
+            (isBatchOpen, openRequests) = (true, openRequests + 1)
             if case .known(let body) = unnamed, body.count > Limit.executedStatementBytes {
                 unnamed = .unknown
             }
-        case "P", "B", "D", "C": isBatchOpen = true
+        case "P", "B", "D", "C": (isBatchOpen, openRequests) = (true, openRequests + 1)
         default: break
         }
+    }
+
+    private mutating func closeBatch() {
+        (unanswered, isBatchOpen, openRequests, isBatchFailed) = (unanswered + 1, false, 0, false)
     }
 
     private mutating func parsed(_ frame: Frame) {
@@ -185,13 +212,33 @@ struct Transcript {
                 hasAnswerBegun = true
                 // The Parse may have failed, or was skipped.
                 if case .known = unnamed { unnamed = .unknown }
+                if unanswered == 0, isBatchOpen, piece.isLast { isBatchFailed = true }
+            case "t", "T", "n":
+                if prepared.awaitsDescription { describe(by: piece) }
+                answer(isComplete: piece.isLast && piece.type != "t")
+            case "1", "2", "3", "C", "I", "s": answer(isComplete: piece.isLast)
             default: hasAnswerBegun = true
             }
         }
     }
 
+    private mutating func answer(isComplete: Bool) {
+        hasAnswerBegun = true
+        if isComplete, unanswered == 0, isBatchOpen { openRequests -= 1 }
+    }
+
+    private mutating func describe(by piece: FrameReader.Piece) {
+        if piece.isFirst, piece.isLast { return prepared.take(description: piece.type, piece.body) }
+        fromServer.take(piece, limit: Limit.statementBytes)?.body.withUnsafeBytes {
+            prepared.take(description: piece.type, $0)
+        }
+    }
+
     private mutating func ready(_ new: UInt8) {
-        if hasAnswerBegun { unanswered -= 1 }
+        if hasAnswerBegun {
+            unanswered -= 1
+            prepared.batchAnswered()
+        }
         (status, hasAnswerBegun) = (new, false)
     }
 
@@ -219,9 +266,12 @@ struct Transcript {
         return String(decoding: value ?? [], as: UTF8.self)
     }
 
-    /// Two parameters decide how the server reads SQL.
+    var dialect: Dialect { Dialect(values: [UInt8](Dialect.names.map(parameter).joined(separator: "\0"))) }
+
+    /// Some parameters decide how the server reads SQL.
     private mutating func follow(_ changed: [UInt8], isChange: Bool) {
         let name = String(decoding: changed, as: UTF8.self)
+        if Dialect.names.contains(name) { prepared.follow(dialect, isChange: isChange) }
         if name == "standard_conforming_strings" {
             scanner.lexer.escapesEverywhere = parameter(name) == "off"
             // Statements that were sent ahead have been read by the former rule.

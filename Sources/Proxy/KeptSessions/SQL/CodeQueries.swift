@@ -1,4 +1,5 @@
-/// The queries that read a `DatabaseCode`. Any role may run them. Objects below 16384 are Postgres' own.
+/// The queries that read a `DatabaseCode`. Any role may run them, and they lock nothing but the catalogs.
+/// Objects below 16384 are Postgres' own.
 enum CodeQueries {
     static let version = """
         select 'version', concat(count(*), ' ', sum(xmin::text::bigint)), null from pg_proc
@@ -6,41 +7,49 @@ enum CodeQueries {
         """
 
     static func askForSources(in dialogue: inout Dialogue) {
-        dialogue.run([UInt8](sources), [name, computedName, foreignSetter, foreignState].map { [UInt8]($0) })
+        let functions = "{\(CodeReader.functionNames.joined(separator: ","))}"
+        let parameters = [name, computedName, foreignSetter, foreignState, functions]
+        dialogue.run([UInt8](sources), parameters.map { [UInt8]($0) })
     }
 
     static func askForUses(in dialogue: inout Dialogue) { dialogue.run(uses) }
 
-    /// Printing an expression locks its table, so only those are printed that call `current_setting`,
-    /// `set_config`, `setseed` or `query_to_xml`.
-    private static let calls = "':funcid (2077|3294|2078|1599|2924) '"
-
-    /// Code in a foreign language has SQL in its strings. Only its words are taken, and patterns judge it.
+    /// Of a stored expression only the calls that matter are taken, each with those in its arguments, for
+    /// `NodeTree`. Code in a foreign language has SQL in its strings. Only its words are taken, and patterns
+    /// judge it.
     private static let sources = """
-        with expression (relation, text) as (
-            select polrelid, pg_get_expr(tree, polrelid)
-            from pg_policy, lateral (values (polqual), (polwithcheck)) both_trees (tree)
-            where tree::text ~ \(calls)
-            union all select ev_class, pg_get_ruledef(oid) from pg_rewrite
-            where oid >= 16384 and concat(ev_action, ev_qual) ~ \(calls)
-            union all select adrelid, pg_get_expr(adbin, adrelid) from pg_attrdef where adbin::text ~ \(calls)
-            union all select conrelid, pg_get_expr(conbin, conrelid) from pg_constraint
-            where conbin::text ~ \(calls)
-            union all select tgrelid, pg_get_triggerdef(oid) from pg_trigger where tgqual::text ~ \(calls)
+        with wanted as materialized (
+            select '[{]FUNCEXPR :funcid (?:' || string_agg(oid::text, '|') || ') ' as pattern
+            from pg_proc where proname = any ($5::name[])
+        ), expression (relation, text) as (
+            select polrelid, concat(polqual, polwithcheck) from pg_policy
+            union all select ev_class, concat(ev_action, ev_qual) from pg_rewrite where oid >= 16384
+            union all select adrelid, adbin::text from pg_attrdef
+            union all select conrelid, conbin::text from pg_constraint where conbin is not null
+            union all select tgrelid, tgqual::text from pg_trigger where tgqual is not null
+        ), tree (kind, owner, text) as (
+            select 'relation call', relname, text from expression join pg_class on oid = relation
+            union all select 'function call', proname, concat(prosqlbody, proargdefaults) from pg_proc
+            where oid >= 16384
+            union all select 'function call', typname, typdefaultbin::text from pg_type
+            union all select 'function call', typname, conbin::text
+            from pg_constraint join pg_type t on t.oid = contypid
+        ), marked as materialized (
+            select kind, owner, regexp_replace(text, pattern, chr(1) || '\\&', 'g') as text
+            from tree, wanted where text ~ pattern
         ), source (kind, owner, text) as materialized (
-            select case when lanname in ('sql', 'plpgsql') then 'function' else 'foreign' end, proname,
-                case when prosqlbody is null then prosrc else pg_get_function_sqlbody(p.oid) end
-            from pg_proc p join pg_language l on l.oid = prolang where p.oid >= 16384 and lanname <> 'c'
-            union select 'function', proname, pg_get_expr(proargdefaults, 0) from pg_proc
-            where oid >= 16384 and proargdefaults::text ~ \(calls)
-            union select 'relation', relname, text from expression join pg_class on oid = relation
-            union select 'function', typname, typdefault from pg_type where typdefaultbin::text ~ \(calls)
-            union select 'function', typname, pg_get_expr(conbin, 0)
-            from pg_constraint join pg_type t on t.oid = contypid where conbin::text ~ \(calls))
+            select distinct case when lanname in ('sql', 'plpgsql') then 'function' else 'foreign' end,
+                proname, prosrc
+            from pg_proc p join pg_language l on l.oid = prolang where p.oid >= 16384 and lanname <> 'c')
         select kind, owner::text,
             case when kind = 'foreign' then ',' || regexp_replace(text, '[^[:alnum:]_]+', ',', 'g')
                 else text end
         from source
+        union all select distinct kind, owner::text,
+            (select proname::text from pg_proc where oid = split_part(call, ' ', 3)::oid) || ' ' || call
+        from marked, lateral (
+            select left(string_agg(part, '') over (order by n rows between 0 preceding and 3 following), 4000)
+            from string_to_table(text, chr(1)) with ordinality parts (part, n) where n > 1) calls (call)
         union all select distinct 'name', rtrim(translate(found[1], '"', ''), '$'), null
         from source, regexp_matches(text, $1, 'gi') found
         union all select distinct 'name', split_part(given, '=', 1), null
@@ -49,6 +58,7 @@ enum CodeQueries {
             and given not like 'matriarch.%'
         union all select 'setter', owner, null from source where kind = 'foreign' and text ~* $3
         union all select 'stateful', owner, null from source where kind = 'foreign' and text ~ $4
+        union all select 'policy', null, null where exists (select from pg_policy)
         union all select 'computed', null, null
         where exists (select from pg_policy) and exists (select from source where text ~* $2)
         """

@@ -2,17 +2,20 @@
 /// settings).
 struct CodeReader {
     /// Functions of Postgres and of common extensions that leave state in the server process.
-    private static let stateful: [SQLWord] = [
+    private static let statefulNames = [
         "setseed", "pg_backup_start", "pg_start_backup", "pg_replication_origin_session_setup",
         "dblink_connect", "dblink_connect_u", "isn_weak", "sepgsql_setcon", "set_user_u", "set_session_auth",
     ]
     /// Functions that run their first argument as a query.
-    private static let querying: [SQLWord] = [
+    private static let queryingNames = [
         "query_to_xml", "query_to_xml_and_xmlschema", "ts_stat", "crosstab",
     ]
-    private static let (setter, getter): (SQLWord, SQLWord) = ("set_config", "current_setting")
+    private static let getter: SQLWord = "current_setting"
     /// All functions whose calls matter.
-    static let functions = [setter, getter] + querying + stateful
+    static let functionNames = ["set_config", "current_setting"] + queryingNames + statefulNames
+    static let functions = functionNames.map(SQLWord.init(stringLiteral:))
+    private static let stateful = statefulNames.map(SQLWord.init(stringLiteral:))
+    private static let querying = queryingNames.map(SQLWord.init(stringLiteral:))
 
     private static let beforeStatement = [";", "begin", "then", "else", "loop", "atomic"]
     /// A name and a parenthesis after one of these are no call.

@@ -17,9 +17,17 @@ struct DatabaseCode {
 
     /// Takes the answer to `CodeQueries.askForSources`.
     init(_ answered: Dialogue, version: [UInt8]) {
-        (self.version, hidesNames) = (version, !answered.rows("computed").isEmpty)
-        relations = Set(answered.rows("relation").map { SQLWord($0.name) })
-        for (name, code) in ["function", "relation", "foreign"].flatMap(answered.rows) {
+        let calls = ["function call", "relation call"].flatMap(answered.rows).map {
+            (name: $0.name, call: NodeTree.call(in: $0.value ?? []))
+        }
+        self.version = version
+        hidesNames =
+            !answered.rows("computed").isEmpty
+            || !answered.rows("policy").isEmpty && calls.contains(where: \.call.readsComputedName)
+        relations = Set(answered.rows("relation call").map { SQLWord($0.name) })
+        for (name, code) in ["function", "foreign"].flatMap(answered.rows)
+            + calls.map({ ($0.name, $0.call.sql) })
+        {
             var reader = CodeReader(settings)
             reader.read(code: code ?? [])
             let owner = SQLWord(name)

@@ -4,10 +4,18 @@ struct StatementScanner: Sendable {
     private enum Place { case name, text, behind }
     private enum Excerpt { case none, statement, call }
 
+    /// What a statement does with the session's prepared statements.
+    enum Change: Equatable, Sendable {
+        case prepare(StatementKey), execute(StatementKey), deallocate(StatementKey), deallocateAll
+    }
+
     private static let verbs: [SQLWord] = ["set", "reset", "show", "load", "do", "create"]
     /// The rest of such a statement is a name that a driver has made up.
     private static let namingVerbs: [SQLWord] = ["savepoint", "release", "rollback", "deallocate"]
     private static let (prepare, execute): (SQLWord, SQLWord) = ("prepare", "execute")
+    private static let (deallocate, discard, all): (SQLWord, SQLWord, SQLWord) = (
+        "deallocate", "discard", "all"
+    )
 
     var lexer = SQLLexer()
     var words = WordFilter()
@@ -15,7 +23,11 @@ struct StatementScanner: Sendable {
     private(set) var openCalls: Set<SettingCall> = []
     /// The prepared statements that the current message runs by EXECUTE.
     private(set) var executed: Set<SQLWord> = []
+    /// Of the current message.
+    private(set) var changes: [Change] = []
+    private(set) var statementCount = 0
 
+    private var awaitsName = false
     private var place = Place.behind
     private var isParse = false
     private var verb: SQLWord?
@@ -29,7 +41,7 @@ struct StatementScanner: Sendable {
         var offset = 0
         if piece.isFirst {
             (isParse, openCalls, executed) = (piece.type == "P", [], [])
-            place = isParse ? .name : .text
+            (place, changes, statementCount) = (isParse ? .name : .text, [], 0)
         }
         if place == .name, let end = piece.body.firstIndex(of: 0) { (offset, place) = (end + 1, .text) }
         while place == .text, let kind = lexer.next(in: piece.body, at: &offset) { take(kind, &settings) }
@@ -40,9 +52,11 @@ struct StatementScanner: Sendable {
         switch kind {
         case .symbol(let sign) where sign == ";" || sign == "\0":
             if excerpt != .none { readExcerpt(&settings) }
-            (verb, isNaming) = (nil, false)
+            (verb, isNaming, awaitsName) = (nil, false, false)
             if sign == "\0" { place = .behind }
-        case .word, .quotedWord: if !isNaming { take(SQLWord(lexer.text)) }
+        case .word, .quotedWord:
+            if awaitsName { takeName(isQuoted: kind == .quotedWord) }
+            if !isNaming { take(SQLWord(lexer.text)) }
         default: break
         }
         guard excerpt != .none else { return }
@@ -66,10 +80,27 @@ struct StatementScanner: Sendable {
         }
         if verb == nil {
             (verb, isNaming) = (word, Self.namingVerbs.contains(word))
+            awaitsName =
+                word == Self.prepare || word == Self.execute || word == Self.deallocate
+                || word == Self.discard
+            statementCount += 1
             if Self.verbs.contains(word) { (excerpt, lexer.stringLimit) = (.statement, Limit.statementBytes) }
         }
         if excerpt == .none, CodeReader.functions.contains(word) {
             (excerpt, lexer.stringLimit) = (.call, Limit.statementBytes)
+        }
+    }
+
+    private mutating func takeName(isQuoted: Bool) {
+        let (keyword, key) = (isQuoted ? nil : SQLWord(lexer.text), StatementKey(lexer.text))
+        awaitsName = verb == Self.deallocate && keyword == Self.prepare
+        guard !awaitsName, changes.count < Limit.statements else { return }
+        switch verb {
+        case Self.prepare: if keyword != "transaction" { changes.append(.prepare(key)) }
+        case Self.execute: changes.append(.execute(key))
+        case _ where keyword == Self.all: changes.append(.deallocateAll)
+        case Self.deallocate: changes.append(.deallocate(key))
+        default: break
         }
     }
 

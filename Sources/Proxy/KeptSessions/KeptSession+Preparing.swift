@@ -1,0 +1,59 @@
+internal import Platform
+
+/// How a session that has moved gets each prepared statement back when its client first uses it.
+extension KeptSession {
+    /// The client's next message waits. If that is for a statement, and the server has answered all before,
+    /// the proxy has its turn.
+    func restoreWantedStatement() throws(Stop) {
+        guard let type = unsent.first, !(isUnderHold && transcript.mayBeginTransaction(type)),
+            case .statement(let key, let prefix) = unsent.withUnsafeBytes(transcript.use(by:)),
+            let statement = transcript.prepared.dormant[key]
+        else { return }
+        if transcript.openRequests > 0, !exchange(&hasAskedForFlush, with: true) {
+            try send(toServer: Frame("H").bytes)
+        }
+        guard transcript.unanswered <= 0, transcript.openRequests <= 0, transcript.server.isBetweenMessages
+        else {
+            return
+        }
+        do throws(SessionObstacle) {
+            preparation = try StatementRestoration(statement, after: prefix, in: transcript)
+        } catch { throw .obstacle(error) }
+        phase = .preparing
+        try send(toServer: preparation?.begin() ?? [])
+    }
+
+    func takeWhilePreparing(_ piece: FrameReader.Piece) throws(Stop) {
+        guard let frame = preparation?.collector.take(piece, limit: Limit.imageBytes) else { return }
+        if frame.type == "A" || frame.isFatal || frame.type == "S" && transcript.note(parameter: frame) {
+            try forward(frame)
+            if frame.isFatal { throw .clientLost }
+            return
+        }
+        let outcome = Result { () throws(SessionObstacle) in try preparation?.take(frame) }
+        switch try outcome.mapError(Stop.obstacle).get() {
+        case nil: break
+        case .request(let bytes): try send(toServer: bytes)
+        case .done:
+            guard let done = preparation.take() else { return }
+            transcript.prepared.dormant[done.statement.key] = nil
+            if done.isRestored {
+                transcript.prepared.records[done.statement.key]?.shape = done.statement.shape
+            }
+            phase = .relaying
+        case .failed(let error): try failBatch(with: error)
+        }
+    }
+
+    /// The server now skips all until a Sync, even a Query.
+    private func failBatch(with error: Frame) throws(Stop) {
+        if unsent.first == UInt8(ascii: "Q") {
+            let length = 1 + Int(UInt32(bigEndianBytes: unsent[1..<5]))
+            guard length <= unsent.count else { throw .obstacle(.statement) }
+            unsent.replaceSubrange(..<length, with: Frame("S").bytes)
+        }
+        (preparation, phase, transcript.isBatchOpen) = (nil, .relaying, true)
+        error.bytes.withUnsafeBytes { transcript.takeFromServer($0) }
+        try forward(error)
+    }
+}

@@ -1,0 +1,62 @@
+internal import Platform
+
+// A session's prepared statements as bytes, for a `KeptRecord`.
+
+extension [UInt8] {
+    /// Each part behind its length.
+    init(packing parts: [[UInt8]]) { self = parts.flatMap { UInt32($0.count).bigEndianBytes + $0 } }
+
+    var unpacked: [[UInt8]] {
+        var (parts, rest) = ([[UInt8]](), self[...])
+        while rest.count >= 4 {
+            let length = Int(UInt32(bigEndianBytes: rest.prefix(4)))
+            parts.append(Array(rest.dropFirst(4).prefix(length)))
+            rest = rest.dropFirst(4 + length)
+        }
+        return parts
+    }
+}
+
+extension StatementShape {
+    fileprivate var bytes: [UInt8] { parameters.bigEndianBytes + columns.bigEndianBytes }
+
+    fileprivate init(bytes: ArraySlice<UInt8>) {
+        self.init(
+            parameters: UInt32(bigEndianBytes: bytes.prefix(4)),
+            columns: UInt32(bigEndianBytes: bytes.dropFirst(4).prefix(4)))
+    }
+}
+
+extension PreparedStatements {
+    /// For each record its key, its shape and its dialect.
+    var recordBytes: [UInt8] {
+        get {
+            records.sorted { $0.key.value < $1.key.value }.flatMap { key, record -> [UInt8] in
+                key.value.bigEndianBytes + record.shape.bytes + record.dialect.bigEndianBytes
+            }
+        }
+        set {
+            for start in stride(from: 0, through: newValue.count - 18, by: 18) {
+                let bytes = newValue[start..<start + 18]
+                records[StatementKey(value: UInt64(bigEndianBytes: bytes.prefix(8)))] = Record(
+                    shape: StatementShape(bytes: bytes.dropFirst(8)),
+                    dialect: UInt16(bigEndianBytes: bytes.suffix(2)),
+                    batch: 0)
+            }
+        }
+    }
+}
+
+extension DormantStatement {
+    var bytes: [UInt8] {
+        [UInt8](packing: [name, text.map { $0 + [0] } ?? [], types, shape.bytes] + dialect)
+    }
+
+    init?(bytes: [UInt8]) {
+        let parts = bytes.unpacked
+        guard parts.count == 4 || parts.count == 4 + Self.settings.count else { return nil }
+        self.init(
+            name: parts[0], text: parts[1].isEmpty ? nil : Array(parts[1].dropLast()), types: parts[2],
+            shape: StatementShape(bytes: parts[3][...]), dialect: Array(parts[4...]))
+    }
+}

@@ -1,0 +1,107 @@
+import Consensus
+
+extension Rule {
+    static let tendClients = Rule(
+        name: "tend-clients",
+        why: "Before a planned stop the primary counts its clients, ends the idle ones, or drains them.",
+        applies: { node in
+            guard let step = node.dueMove?.clientStep(at: node.now) else { return false }
+            return step.kind.lane == .foreground || node.jobs.checkpoint == nil
+        },
+        action: { node in
+            node.sessionMove?.clientStep(at: node.now).map { .order(.clients($0)) } ?? .wait(nil)
+        })
+
+    static let orderProxies = Rule(
+        name: "order-proxies", why: "The proxies read, hold and seal the sessions that are to move.",
+        applies: { $0.dueMoveOrder != nil },
+        action: { $0.dueMoveOrder.map(Action.orderProxies) ?? .wait(nil) })
+
+    static let restartClose = Rule(
+        name: "restart-close",
+        why: "Kept sessions live through a restart if they are held between transactions.",
+        applies: { $0.dueMove?.isRestart == true && $0.sessionMove?.phase == .ready },
+        action: { _ in .closeClients })
+
+    static let awaitSessions = Rule(
+        name: "await-sessions", why: "Postgres stops only when its sessions are ready to move.",
+        applies: { node in node.dueMove.map { $0.phase != .ready && $0.phase != .done } ?? false },
+        action: { node in
+            .wait(
+                node.sessionMove?.isClosed == true
+                    ? "sessions are being drained" : "idle sessions leave the primary")
+        })
+}
+
+extension ClientStep {
+    var kind: OrderKind { if case .drain = self { .drain } else { .prepareClients } }
+}
+
+extension Node {
+    /// A switchover first sees to its checkpoints.
+    fileprivate var dueMove: SessionMove? { switchover.run?.phase == .checkpointing ? nil : sessionMove }
+
+    fileprivate var dueMoveOrder: MoveOrder? {
+        guard let move = dueMove, let document, let epoch = view.lineage?.epoch else { return nil }
+        let reachable = document.members.map(\.id).filter { $0 == me || isReachable($0) }
+        return move.order(moveOrders + 1, epoch: epoch, reachable: reachable, at: now)
+    }
+
+    var isClosedForRestart: Bool { sessionMove?.isRestart == true && sessionMove?.isClosed == true }
+    var isReadyForStop: Bool { sessionMove.map { $0.phase == .done } ?? true }
+
+    /// How long the stop itself waits for open transactions; nil unless the proxies hold kept sessions.
+    var restOfDrain: Duration? { sessionMove.flatMap { $0.isClosed ? $0.restOfDrain(at: now) : nil } }
+
+    mutating func concludeCheckpoint(_ job: Job, forSuccessor: Bool, _ outcome: PostgresOutcome) {
+        leadership?.primary.checkpointEnded(succeeded: outcome.result == .done)
+        requests.checkpointEnded(begun: job.since)
+        if forSuccessor, !job.isCancelled {
+            switchover.checkpointEnded(
+                shortest: outcome.checkpointTime, position: outcome.report.position?.lsn, at: now)
+        }
+        beginSessionMove(idleSessions: outcome.idleSessions)
+    }
+
+    /// If those were the checkpoints before a planned stop of the primary.
+    private mutating func beginSessionMove(idleSessions: Int) {
+        let isRestart = !switchover.isRunning
+        guard sessionMove == nil, isOpen, settings.drainTimeout > .zero,
+            isRestart ? requests.restart?.phase == .readyToStop : switchover.run?.phase == .preparing
+        else { return }
+        let keeps = document?.keepsSessions == true
+        sessionMove = SessionMove(isRestart: isRestart, keepsSessions: keeps, idleSessions: idleSessions)
+    }
+
+    mutating func orderProxies(_ order: MoveOrder) {
+        moveOrders = order.number
+        sessionMove?.gave(order, at: now)
+        emit(.orderProxies(order))
+    }
+
+    /// Takes what has happened to the move.
+    mutating func changeSessionMove(_ change: (inout SessionMove) -> Void) {
+        guard var move = sessionMove else { return }
+        let wasPreparing = move.isPreparing
+        change(&move)
+        sessionMove = move
+        guard wasPreparing, let begun = move.begunAt else { return }
+        switchover.preparingSessions(at: now)
+        if !move.isPreparing, now - begun > Node.staleTime { switchover.repeatCheckpoint() }
+    }
+
+    /// After this time the shutdown would have much to write again.
+    private static let staleTime = Duration.seconds(1)
+
+    mutating func watchSessionMove() {
+        guard let move = sessionMove else { return }
+        let isRestarting =
+            requests.restart.map { $0.phase != .stopOrdered || jobs.foreground != nil } == true
+            && refusalToRestart == nil
+        guard holdsPrimacy, isAlive, move.isRestart ? isRestarting : switchover.isRunning else {
+            sessionMove = nil
+            return
+        }
+        changeSessionMove { [now] in $0.expire(at: now) }
+    }
+}
