@@ -92,6 +92,9 @@ CASES = [
         [("a", "select 1"), ("b", "select 2"), "prepare c as select 3", ("d", "execute c")],
         [
             ("select count(*) from pg_prepared_statements", "4"),
+            ("begin; discard all", "BEGIN 25001"),
+            ("deallocate a", "25P02"),
+            ("rollback", "ROLLBACK"),
             (("a", "select 5"), "42P05"),
             (("a",), "1"),
             ("do $$ begin execute 'deallocate b'; end $$", "DO"),

@@ -128,7 +128,9 @@ struct Transcript {
         scanner.take(piece, into: &settings)
         if piece.isLast, !scanner.changes.isEmpty, !isBatchFailed {
             let isQuery = piece.type == "Q"
-            prepared.take(scanner, isQuery: isQuery, ahead: unanswered - (isQuery ? 1 : 0))
+            let isAborted = status == UInt8(ascii: "E") && scanner.statementCount == 1
+            prepared.take(
+                scanner, isQuery: isQuery, ahead: unanswered - (isQuery ? 1 : 0), isAborted: isAborted)
         }
         guard piece.isLast, !scanner.executed.isEmpty else { return }
         for (name, calls) in namingStatements where scanner.executed.contains(SQLWord(name)) {
@@ -216,7 +218,10 @@ struct Transcript {
             case "t", "T", "n":
                 if prepared.awaitsDescription { describe(by: piece) }
                 answer(isComplete: piece.isLast && piece.type != "t")
-            case "1", "2", "3", "C", "I", "s": answer(isComplete: piece.isLast)
+            case "C":
+                if piece.isFirst, piece.body.first == UInt8(ascii: "D") { prepared.take(tag: piece.body) }
+                answer(isComplete: piece.isLast)
+            case "1", "2", "3", "I", "s": answer(isComplete: piece.isLast)
             default: hasAnswerBegun = true
             }
         }

@@ -6,16 +6,14 @@ struct StatementScanner: Sendable {
 
     /// What a statement does with the session's prepared statements.
     enum Change: Equatable, Sendable {
-        case prepare(StatementKey), execute(StatementKey), deallocate(StatementKey), deallocateAll
+        case prepare(StatementKey), execute(StatementKey), deallocate(StatementKey)
     }
 
     private static let verbs: [SQLWord] = ["set", "reset", "show", "load", "do", "create"]
     /// The rest of such a statement is a name that a driver has made up.
     private static let namingVerbs: [SQLWord] = ["savepoint", "release", "rollback", "deallocate"]
     private static let (prepare, execute): (SQLWord, SQLWord) = ("prepare", "execute")
-    private static let (deallocate, discard, all): (SQLWord, SQLWord, SQLWord) = (
-        "deallocate", "discard", "all"
-    )
+    private static let deallocate: SQLWord = "deallocate"
 
     var lexer = SQLLexer()
     var words = WordFilter()
@@ -80,9 +78,7 @@ struct StatementScanner: Sendable {
         }
         if verb == nil {
             (verb, isNaming) = (word, Self.namingVerbs.contains(word))
-            awaitsName =
-                word == Self.prepare || word == Self.execute || word == Self.deallocate
-                || word == Self.discard
+            awaitsName = word == Self.prepare || word == Self.execute || word == Self.deallocate
             statementCount += 1
             if Self.verbs.contains(word) { (excerpt, lexer.stringLimit) = (.statement, Limit.statementBytes) }
         }
@@ -98,9 +94,7 @@ struct StatementScanner: Sendable {
         switch verb {
         case Self.prepare: if keyword != "transaction" { changes.append(.prepare(key)) }
         case Self.execute: changes.append(.execute(key))
-        case _ where keyword == Self.all: changes.append(.deallocateAll)
-        case Self.deallocate: changes.append(.deallocate(key))
-        default: break
+        default: changes.append(.deallocate(key))
         }
     }
 

@@ -108,32 +108,25 @@ struct PreparedStatements: Sendable {
             let key = StatementKey(body.dropFirst())
             expectDescription(
                 of: isOfStatement ? key : key == lastBind.portal ? lastBind.statement : nil, ahead)
-        case "C" where isOfStatement: forget(StatementKey(body.dropFirst()))
+        case "C" where isOfStatement: records[StatementKey(body.dropFirst())] = nil
         default: break
         }
     }
 
-    /// Takes what the SQL of a Query or a Parse does. It may yet fail, which the stand-ins make harmless.
-    mutating func take(_ scanner: StatementScanner, isQuery: Bool, ahead: Int) {
+    /// Takes what the SQL of a Query or a Parse does. That may yet fail, so a dormant statement stays until
+    /// the server is seen to lack its stand-in.
+    mutating func take(_ scanner: StatementScanner, isQuery: Bool, ahead: Int, isAborted: Bool) {
         for change in scanner.changes {
             switch change {
             case .prepare(let key): prepared(key, ahead: ahead)
             case .execute(let key):
                 if isQuery, scanner.statementCount == 1 { expectDescription(of: key, ahead) }
-            case .deallocate(let key): forget(key)
-            case .deallocateAll:
-                let isUnnamed = { (key: StatementKey) in key == .unnamed }
-                (records, dormant) = (
-                    records.filter { isUnnamed($0.key) }, dormant.filter { isUnnamed($0.key) }
-                )
-                isIncomplete = false
+            case .deallocate(let key): if !isAborted { records[key] = nil }
             }
         }
     }
 
     mutating func forgetUnnamed() { if !dormant.isEmpty { dormant[.unnamed] = nil } }
-
-    private mutating func forget(_ key: StatementKey) { (records[key], dormant[key]) = (nil, nil) }
 
     private mutating func prepared(_ key: StatementKey, ahead: Int) {
         guard records.count < Limit.statements || records[key] != nil else { return isIncomplete = true }
@@ -161,6 +154,15 @@ struct PreparedStatements: Sendable {
             return
         }
         records[key]?.shape.take(type, body)
+    }
+
+    /// Takes the tag of a CommandComplete.
+    mutating func take(tag: Bytes) {
+        guard ["DISCARD ALL\0", "DEALLOCATE ALL\0"].contains(where: { tag.elementsEqual($0.utf8) }) else {
+            return
+        }
+        let later = records.filter { $0.key == .unnamed || isUnanswered($0.value.batch) }
+        (records, dormant, isIncomplete) = (later, dormant.filter { $0.key == .unnamed }, false)
     }
 
     mutating func batchAnswered() {

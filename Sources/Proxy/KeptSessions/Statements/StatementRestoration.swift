@@ -23,7 +23,6 @@ struct StatementRestoration {
 
     let statement: DormantStatement
     var collector = FrameCollector()
-    private let text: [UInt8]
     /// Nobody else has begun a batch, so this one may end it.
     private let ownsBatch: Bool
     /// What undoes the settings that were taken from the beginning of the query string.
@@ -40,8 +39,7 @@ struct StatementRestoration {
     init(_ statement: DormantStatement, after prefix: [UInt8], in transcript: Transcript)
         throws(SessionObstacle)
     {
-        guard let text = statement.text else { throw .statement }
-        (self.statement, self.text, ownsBatch) = (statement, text, !transcript.isBatchOpen)
+        (self.statement, ownsBatch) = (statement, !transcript.isBatchOpen)
         isStandIn = statement.name.isEmpty
         if !prefix.isEmpty {
             let earlier = SQLStatement.all(
@@ -87,6 +85,7 @@ struct StatementRestoration {
     var isRestored: Bool { isStandIn }
 
     private mutating func nextRound() throws(SessionObstacle) -> Outcome {
+        guard let text = isStandIn ? statement.text : [] else { throw .statement }
         switch round {
         case .check where isStandIn:
             change(to: statement.dialect)
