@@ -11,14 +11,14 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-# What needs no server, another server, or a quiet machine.
+# Left out is what needs no server, a server of its own, or a quiet machine.
 WORDS = {
     "psycopg": [
         "--test-dsn=",
         "-m",
         "not (slow or timing or flakey or subprocess or mypy or proxy)",
     ],
-    "asyncpg": ["--ignore=tests/test__sourcecode.py"],
+    "asyncpg": ["--ignore=tests/test__sourcecode.py", "-k", "not ConnectionAttributes"],
 }
 ENDED = re.compile(r"AdminShutdown|57P01|terminating connection")
 

@@ -175,10 +175,13 @@ import Testing
     }
 
     @Test func theDowntimeOfAStallBeginsWithItsLastCommit() throws {
-        let (cluster, _, others) = try whole { $0.suspendsPrimary = true }
+        let (cluster, primary, others) = try whole { $0.suspendsPrimary = true }
         let machines = others.compactMap(cluster.world.machine)
         for machine in machines { machine.pause(clockToo: false) }
+        // The simulated write probe waits for the disk, and not for standbys.
+        cluster.hangStorage(primary)
         cluster.run(for: .seconds(8))
+        cluster.hangStorage(primary, false)
         for machine in machines { machine.resume(clockToo: false) }
         cluster.run(for: .seconds(10))
         try cluster.expectTrueDowntime()

@@ -405,6 +405,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
                 "suites",
                 tests=tagged("driverSuites"),
                 after=(*ALL_BUILT, "driver suites"),
+                alone=True,
                 minutes=60,
             )
         ],

@@ -80,7 +80,9 @@ extension KeptSession {
         worker.cancelHandler.keys.note(self, as: move?.serverKey ?? [])
         guard !keeper.isHolding else {
             // It is back on the primary that drains, and its image still holds.
-            (phase, moving().absence, moving().drainingPrimary) = (.held, nil, nil)
+            let image = move?.finding
+            (phase, move) = (.held, Move())
+            move?.finding = image
             return
         }
         if !keeper.isParking { worker.counters.moved.add(1, ordering: .relaxed) }

@@ -17,49 +17,52 @@ extension RealPostgres {
             return outcome.output
         }
 
-        @Test(
-            "Port 5432 gives the results of 5433, and through switchovers those or a clean 57P01",
-            arguments: ["psycopg", "asyncpg"])
-        func results(of driver: String) throws {
-            let cluster = try Arena.makeCluster(lease: Arena.longLease)
+        /// On a cluster of its own, since the tests leave roles and databases behind.
+        ///
+        /// - Parameter mode: of `proxy_sessions`; nil for port 5433.
+        private func run(_ driver: String, into result: String, with mode: String?, isMoving: Bool = false)
+            throws
+        {
+            let cluster = try Arena.makeCluster(
+                lease: Arena.longLease, settings: ["proxy_sessions": mode ?? "close"])
             defer { _ = try? cluster.destroy() }
             let (primary, standbys) = try cluster.startUntilReady()
-            let directory = try TemporaryDirectory("suites")
-            func run(_ name: String, at way: Endpoint) throws {
-                let database = name.replacing(" ", with: "_")
-                try primary.order("database", "create", database)
-                let environment = [
-                    "PGHOST=\(way.address)", "PGPORT=\(way.port)", "PGUSER=\(way.user)",
-                    "PGPASSWORD=\(way.password)", "PGDATABASE=\(database)",
-                    "PGINSTALLATION=\(primary.postgresBin)",
-                ]
-                _ = try Self.suites(
-                    ["run", Self.room, driver, directory.file(name)], environment: environment)
-            }
-            func compare(_ name: String, _ more: String...) throws {
-                let told = try Self.suites(
-                    ["compare", directory.file("direct"), directory.file(name)] + more)
-                print("\(driver), \(name): \(told)")
-            }
-            try run("direct", at: primary.database)
-            for mode in ["close", "keep"] {
-                try primary.order("config", "set", "proxy_sessions=\(mode)")
-                try cluster.untilCheckPasses()
-                try run("with \(mode)", at: standbys[0].entrance)
-                try compare("with \(mode)")
-                let isOver = Published(false)
-                let switching = try Beside {
-                    while !isOver.value {
-                        try primary.order("switchover")
-                        try cluster.until(cluster.bearsALoss, within: Arena.timeout)
-                        pause(.seconds(Int.random(in: 2...6)))
-                    }
+            let way = mode == nil ? primary.database : standbys[0].entrance
+            let environment = [
+                "PGHOST=\(way.address)", "PGPORT=\(way.port)", "PGUSER=\(way.user)",
+                "PGPASSWORD=\(way.password)",
+                "PGDATABASE=postgres",
+            ]
+            let isOver = Published(!isMoving)
+            let switching = try Beside {
+                while !isOver.value {
+                    try primary.order("switchover")
+                    try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                    pause(.seconds(Int.random(in: 2...6)))
                 }
-                let ran = Result { try run("moving \(mode)", at: standbys[0].entrance) }
-                isOver.value = true
-                try switching.value()
-                try ran.get()
-                try compare("moving \(mode)", "moving")
+            }
+            let ran = Result {
+                try Self.suites(["run", Self.room, driver, result], environment: environment)
+            }
+            isOver.value = true
+            try switching.value()
+            _ = try ran.get()
+        }
+
+        @Test func asyncpg() throws { try expectResults(of: "asyncpg") }
+        @Test func psycopg() throws { try expectResults(of: "psycopg") }
+
+        /// Port 5432 gives the results of 5433, and through switchovers those or a clean 57P01.
+        private func expectResults(of driver: String) throws {
+            let directory = try TemporaryDirectory("suites")
+            let direct = directory.file("direct")
+            try run(driver, into: direct, with: nil)
+            for (mode, isMoving) in [("keep", false), ("keep", true), ("close", false), ("close", true)] {
+                let name = isMoving ? "\(mode), moving" : mode
+                try run(driver, into: directory.file(name), with: mode, isMoving: isMoving)
+                let told = try Self.suites(
+                    ["compare", direct, directory.file(name)] + (isMoving ? ["moving"] : []))
+                print("\(driver), \(name): \(told)")
             }
         }
     }
