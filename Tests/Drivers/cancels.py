@@ -97,6 +97,7 @@ def statement(name: str, form: str) -> bytes:
     return {
         "simple": query(text),
         "extended": batch + frame(b"S"),
+        "flushed": batch + frame(b"H"),
         "pipeline": (batch + frame(b"S")) * 2,
         "terminated": query(text) + frame(b"X"),
         "long": query(text + " " * 1_200_000),
@@ -105,7 +106,7 @@ def statement(name: str, form: str) -> bytes:
 
 def main() -> None:
     home, is_drain = ADDRESSES[0], SCENE == "drain"
-    forms = ["simple"] if is_drain else ["simple", "extended", "pipeline"]
+    forms = ["simple"] if is_drain else ["simple", "extended", "flushed", "pipeline"]
     ways = itertools.product(forms, ("plain", "cancel in clear", "tls"), ADDRESSES)
     cancelled = {way: Session(home, way[1] != "plain") for way in ways}
     closes = itertools.product(
@@ -133,6 +134,8 @@ def main() -> None:
         for cancel in waiting:
             cancel.result()
     for way, session in cancelled.items():
+        if way[0] == "flushed":
+            session.line.sendall(statement("behind the cancel", "extended"))
         outcome = session.outcome()
         if outcome == "ended" and (is_drain or way[0] == "pipeline"):
             continue

@@ -89,7 +89,12 @@ CASES = [
         ],
     ),
     (
-        [("a", "select 1"), ("b", "select 2"), "prepare c as select 3", ("d", "execute c")],
+        [
+            ("a", "select 1"),
+            ("b", "select 2"),
+            "prepare c as select 3",
+            ("d", "execute c"),
+        ],
         [
             ("select count(*) from pg_prepared_statements", "4"),
             ("begin; discard all", "BEGIN 25001"),
@@ -104,7 +109,11 @@ CASES = [
         ],
     ),
     (
-        [("b", "begin"), ("i", "set transaction isolation level serializable"), ("r", "rollback")],
+        [
+            ("b", "begin"),
+            ("i", "set transaction isolation level serializable"),
+            ("r", "rollback"),
+        ],
         [
             ([("b",), ("i",), "select 1 / 0"], "BEGIN SET 22012"),
             (("r",), "ROLLBACK"),

@@ -21,13 +21,18 @@ WORDS = {
     "asyncpg": ["--ignore=tests/test__sourcecode.py", "-k", "not ConnectionAttributes"],
 }
 ENDED = re.compile(r"AdminShutdown|57P01|terminating connection")
+# A switchover makes clients wait, and changes the ID of their server process.
+WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
+ASKS_FOR_PROCESS = ("test_listen_02",)
 
 
 def run(room: str, driver: str, result: str) -> None:
     report = result + ".xml"
     words = [sys.executable, "-B", "-m", "pytest", "-q", "--timeout=60", "--tb=short"]
     words += ["-o", f"cache_dir={result}.cache", f"--junitxml={report}", *WORDS[driver]]
-    subprocess.run(words, cwd=Path(room, driver), check=False, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        words, cwd=Path(room, driver), check=False, stdout=subprocess.DEVNULL
+    )
     outcomes = {}
     for case in ElementTree.parse(report).iter("testcase"):
         marks = [part for part in case if part.tag in ("failure", "error", "skipped")]
@@ -48,6 +53,8 @@ def compare(direct: str, other: str, is_moving: bool) -> None:
             continue
         if is_moving and ENDED.search(text):
             ended += 1
+        elif is_moving and (WAITED.search(text) or name.endswith(ASKS_FOR_PROCESS)):
+            print(f"{name} has noticed a switchover")
         else:
             wrong.append(f"{name}: {result}: {text[:600]}")
     print(f"{passed} pass directly; {ended} have ended with 57P01")

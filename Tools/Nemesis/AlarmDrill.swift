@@ -101,10 +101,12 @@ struct AlarmDrill {
             let opened = try history.moment(of: event.time)
             guard let told = event.downtime, opened > start else { return nil }
             let began = opened - told.milliseconds * 1000
-            let seen =
-                event.cause == "switchover"
-                ? history.usualGap(since: began, begunBefore: opened)
-                : history.longestGap(since: began, begunBefore: opened)
+            var seen = history.longestGap(since: began, begunBefore: opened)
+            // In a switchover clients leave and return one by one, so any time up to the median's was seen.
+            if event.cause == "switchover" {
+                let usual = history.usualGap(since: began, begunBefore: opened)
+                seen = max(seen, min(.milliseconds(told.milliseconds), usual))
+            }
             printLine(
                 "           events says \(told.atLeast ? "≥ " : "")\(told.milliseconds) ms, "
                     + "clients saw \(seen.forPeople)")

@@ -6,9 +6,9 @@ internal import Platform
 extension KeptSession {
     /// Linux's `POLLRDHUP`.
     private static let peerHasClosed: Int32 = 0x2000
-    private static let cancelled: [UInt8] =
+    private static let cancelled =
         Frame("E", [UInt8]("SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0\0")).bytes
-        + Frame("Z", [UInt8(ascii: "I")]).bytes
+    private static let ready = Frame("Z", [UInt8(ascii: "I")]).bytes
 
     /// A cancel for what is held would come inside TLS.
     var needsScreening: Bool { isEncrypted && phase != .greeting && !unsent.isEmpty }
@@ -29,12 +29,30 @@ extension KeptSession {
         unsent.withUnsafeBytes { bytes in
             while let piece = reader.next(in: bytes, at: &offset) { types.append(piece.type) }
         }
-        let isBatch = types.last == "S" && types.dropLast().allSatisfy("PBDEH".unicodeScalars.contains)
-        guard types == ["Q"] || isBatch, reader.isBetweenMessages, phase != .relaying || transcript.isIdle,
-            !clientShows(POLLIN)
+        let isWhole = types == ["Q"] || types.last == "S"
+        guard types.dropLast(isWhole ? 1 : 0).allSatisfy("PBDEH".unicodeScalars.contains),
+            reader.isBetweenMessages, phase != .relaying || transcript.isIdle, !clientShows(POLLIN)
         else { throw .obstacle(.cancelled) }
-        unsent = []
-        try Self.cancelled.lend { bytes throws(Stop) in try send(toClient: bytes) }
+        (unsent, cancelledBatch) = ([], isWhole ? nil : FrameReader())
+        let answer = Self.cancelled + (isWhole ? Self.ready : [])
+        try answer.lend { bytes throws(Stop) in try send(toClient: bytes) }
+    }
+
+    /// Drops what is left of a cancelled batch, up to its Sync.
+    ///
+    /// - Returns: the bytes behind that.
+    func skipCancelledBatch(in bytes: Bytes) throws(Stop) -> Bytes {
+        var offset = 0
+        while let piece = cancelledBatch?.next(in: bytes, at: &offset) {
+            if piece.type == "X" { throw .clientLost }
+            guard piece.type == "S", piece.isLast else { continue }
+            guard phase != .relaying || transcript.server.isBetweenMessages else {
+                throw .obstacle(.cancelled)
+            }
+            cancelledBatch = nil
+            try Self.ready.lend { bytes throws(Stop) in try send(toClient: bytes) }
+        }
+        return Bytes(rebasing: bytes[offset...])
     }
 
     /// Comes before the server gets what was held.

@@ -54,6 +54,8 @@ final class KeptSession {
     var preparation: StatementRestoration?
     /// The server was asked for its answers, which the client's next message waits for.
     var hasAskedForFlush = false
+    /// Set while the client has yet to end a batch that the proxy has refused.
+    var cancelledBatch: FrameReader?
     /// As of the login.
     let rotations: Rotations
     private var hasAnsweredHello = false
@@ -194,7 +196,8 @@ final class KeptSession {
         try flushToServer()
     }
 
-    private func take(fromClient bytes: Bytes) throws(Stop) {
+    private func take(fromClient given: Bytes) throws(Stop) {
+        let bytes = try skipCancelledBatch(in: given)
         // A login may carry a password, which must not stay in the worker's buffers.
         let isLogin = !transcript.isLoggedIn
         defer { if isLogin { bytes.baseAddress.map { explicit_bzero(.init(mutating: $0), bytes.count) } } }

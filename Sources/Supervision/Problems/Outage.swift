@@ -39,7 +39,7 @@ struct WriteTrail: Sendable {
     /// A primary that has watched its commits until now knows best. The others may hear its beacons late.
     mutating func suspended(at now: Instant) {
         guard let probe, now - probe.seen < Self.halfLook * 3 else { return }
-        suspendedAfter = min(probe.passed + Self.halfLook, probe.seen)
+        suspendedAfter = probe.passed
     }
 
     mutating func heldOnPurpose() { isHeldOnPurpose = true }
