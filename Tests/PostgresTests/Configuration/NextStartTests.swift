@@ -14,7 +14,8 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 let data = a.postgres.dataDirectory
-                let early = DryStart(TrialServer(a.postgres))
+                // The time runs from here, through the making of the key.
+                let early = DryStart(TrialServer(a.postgres, within: .seconds(90)))
                 let (exit, _, _) = try ChildProcess.run(
                     "/usr/bin/openssl",
                     ["req", "-x509", "-nodes", "-subj", "/CN=db", "-keyout", "db.key", "-out", "db.crt"],
