@@ -455,7 +455,8 @@ public struct Node: Sendable {
             if succeeded { readiness.postgresConfigured(at: now) }
             alarms.hurry()
         case .checkpoint(let successor, _): concludeCheckpoint(job, forSuccessor: successor != nil, outcome)
-        case .clients(let step): changeSessionMove { $0.finished(step, slots: outcome.freeSlots) }
+        case .clients(let step):
+            if !isUnwanted { changeSessionMove { $0.finished(step, slots: outcome.freeSlots) } }
         case .clone(let plan): concludeClone(plan, outcome)
         case .rewind: concludeRewind(outcome)
         case .stop: stopFinished(outcome)

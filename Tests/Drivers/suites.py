@@ -4,12 +4,16 @@ suites.py run ROOM DRIVER RESULT: with the server in libpq's environment. ROOM i
 suites.py compare DIRECT OTHER [moving]: the two results must be the same, or with `moving` differ by a clean 57P01.
 """
 
+import contextlib
 import json
+import os
 import re
-import subprocess
 import sys
 from pathlib import Path
-from xml.etree import ElementTree
+
+import asyncpg.protocol
+import psycopg.errors
+import pytest
 
 # Left out is what needs no server, a server of its own, or a quiet machine.
 WORDS = {
@@ -20,38 +24,68 @@ WORDS = {
     ],
     "asyncpg": ["--ignore=tests/test__sourcecode.py", "-k", "not ConnectionAttributes"],
 }
-ENDED = re.compile(r"AdminShutdown|57P01|terminating connection")
-# A switchover makes clients wait, and changes the ID of their server process.
+ENDED = re.compile(r"57P01|terminating connection due to administrator command")
+# These tests give a statement less time than a switchover takes, or compare the ID of their server process.
 WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
 ASKS_FOR_PROCESS = ("test_listen_02",)
 
 
-def run(room: str, driver: str, result: str) -> None:
-    report = result + ".xml"
-    words = [sys.executable, "-B", "-m", "pytest", "-q", "--timeout=60", "--tb=short"]
-    words += ["-o", f"cache_dir={result}.cache", f"--junitxml={report}", *WORDS[driver]]
-    subprocess.run(
-        words, cwd=Path(room, driver), check=False, stdout=subprocess.DEVNULL
-    )
-    outcomes = {}
-    for case in ElementTree.parse(report).iter("testcase"):
-        marks = [part for part in case if part.tag in ("failure", "error", "skipped")]
-        text = "\n".join(f"{mark.get('message')}\n{mark.text}" for mark in marks)
-        name = f"{case.get('classname')}.{case.get('name')}"
-        outcomes[name] = (marks[0].tag if marks else "passed", text)
-    Path(result).write_text(json.dumps(outcomes))
+class Watch:
+    """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody."""
+
+    def __init__(self):
+        self.outcomes, self.is_told = {}, False
+        receive = asyncpg.protocol.Protocol.data_received
+        make = psycopg.errors.AdminShutdown.__init__
+
+        def received(protocol, data):
+            self.is_told |= b"\0C57P01\0" in data
+            receive(protocol, data)
+
+        def made(error, *words, **named):
+            self.is_told = True
+            make(error, *words, **named)
+
+        asyncpg.protocol.Protocol.data_received = received
+        psycopg.errors.AdminShutdown.__init__ = made
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item):
+        self.is_told = False
+        # All tests of psycopg share this connection.
+        for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
+            if shared.cached_result and getattr(shared.cached_result[0], "closed", True):
+                shared.cached_result = None
+
+    def pytest_runtest_logreport(self, report):
+        outcome, text, _ = self.outcomes.get(report.nodeid, ("passed", "", False))
+        if outcome == "passed" and not report.passed:
+            crash = getattr(report.longrepr, "reprcrash", None)
+            outcome = report.outcome
+            text = f"{crash.message if crash else ''}\n{report.longreprtext}"
+        self.outcomes[report.nodeid] = (outcome, text, self.is_told)
 
 
-def compare(direct: str, other: str, is_moving: bool) -> None:
+def run(room, driver, result):
+    words = ["-q", "--timeout=60", "--tb=short", "-o", f"cache_dir={result}.cache"]
+    watch = Watch()
+    os.chdir(Path(room, driver))
+    sys.path.insert(0, os.getcwd())
+    with open(os.devnull, "w") as nowhere, contextlib.redirect_stdout(nowhere):
+        pytest.main([*words, *WORDS[driver]], plugins=[watch])
+    Path(result).write_text(json.dumps(watch.outcomes))
+
+
+def compare(direct, other, is_moving):
     expected, found = (json.loads(Path(path).read_text()) for path in (direct, other))
-    passed = sum(outcome == "passed" for outcome, _ in expected.values())
+    passed = sum(outcome == "passed" for outcome, _, _ in expected.values())
     assert passed > 200, f"only {passed} tests pass directly"
     ended, wrong = 0, []
-    for name, (outcome, _) in expected.items():
-        result, text = found.get(name, ("missing", ""))
-        if result == outcome or result == "passed":
+    for name, (outcome, _, _) in expected.items():
+        result, text, is_told = found.get(name, ("missing", "", False))
+        if result in (outcome, "passed"):
             continue
-        if is_moving and ENDED.search(text):
+        if is_moving and (is_told or ENDED.search(text)):
             ended += 1
         elif is_moving and (WAITED.search(text) or name.endswith(ASKS_FOR_PROCESS)):
             print(f"{name} has noticed a switchover")

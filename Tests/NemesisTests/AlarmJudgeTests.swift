@@ -35,7 +35,8 @@ import Testing
     @Test(arguments: [(73, false, true), (4, false, false), (4, true, true), (75, true, false)])
     func aDowntimeIsNearOrALowerBound(told: Int, isLowerBound: Bool, isRight: Bool) {
         let complaint = AlarmJudge.complaint(
-            aboutDowntime: .seconds(told), isLowerBound: isLowerBound, seen: .seconds(73.5))
+            aboutDowntime: .seconds(told), isLowerBound: isLowerBound, seen: .seconds(73.5) ... .seconds(73.9)
+        )
         #expect((complaint == nil) == isRight)
     }
 }

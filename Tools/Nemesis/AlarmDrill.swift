@@ -101,15 +101,14 @@ struct AlarmDrill {
             let opened = try history.moment(of: event.time)
             guard let told = event.downtime, opened > start else { return nil }
             let began = opened - told.milliseconds * 1000
-            var seen = history.longestGap(since: began, begunBefore: opened)
+            let common = history.longestGap(since: began, begunBefore: opened)
             // In a switchover clients leave and return one by one, so any time up to the median's was seen.
-            if event.cause == "switchover" {
-                let usual = history.usualGap(since: began, begunBefore: opened)
-                seen = max(seen, min(.milliseconds(told.milliseconds), usual))
-            }
+            let usual =
+                event.cause == "switchover" ? history.usualGap(since: began, begunBefore: opened) : common
+            let seen = common...max(common, usual)
             printLine(
                 "           events says \(told.atLeast ? "≥ " : "")\(told.milliseconds) ms, "
-                    + "clients saw \(seen.forPeople)")
+                    + "clients saw \(AlarmJudge.text(seen))")
             return AlarmJudge.complaint(
                 aboutDowntime: .milliseconds(told.milliseconds), isLowerBound: told.atLeast, seen: seen)
         }

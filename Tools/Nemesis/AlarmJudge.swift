@@ -61,10 +61,18 @@ enum AlarmJudge {
             .sorted()
     }
 
-    static func complaint(aboutDowntime told: Duration, isLowerBound: Bool, seen: Duration) -> String? {
-        guard told - seen > .seconds(1) || !isLowerBound && seen - told > .seconds(1) else { return nil }
+    static func complaint(aboutDowntime told: Duration, isLowerBound: Bool, seen: ClosedRange<Duration>)
+        -> String?
+    {
+        guard told - seen.upperBound > .seconds(1) || !isLowerBound && seen.lowerBound - told > .seconds(1)
+        else { return nil }
         return
             "DOWNTIME: events says \(isLowerBound ? "at least " : "")\(told.forPeople)"
-            + ", and clients saw \(seen.forPeople)"
+            + ", and clients saw \(text(seen))"
+    }
+
+    static func text(_ seen: ClosedRange<Duration>) -> String {
+        seen.lowerBound.forPeople
+            + (seen.lowerBound == seen.upperBound ? "" : " to \(seen.upperBound.forPeople)")
     }
 }

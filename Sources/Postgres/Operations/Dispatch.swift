@@ -52,8 +52,8 @@ extension OperationContext {
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor, let warming):
-            found.checkpointTime = try PrepareStop(successor: successor, warming: warming).run(
-                in: self, idleSessions: &found.idleSessions)
+            let preparation = PrepareStop(successor: successor, warming: warming)
+            (found.checkpointTime, found.idleSessions) = try preparation.run(in: self)
         case .clients(.count): found.freeSlots = try ClientCount.freeSlots(in: self)
         case .clients(.endIdle): try IdleSessions.end(in: self)
         case .clients(.drain(let limit)):

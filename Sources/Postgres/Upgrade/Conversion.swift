@@ -31,8 +31,7 @@ struct Conversion {
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
         if source.archives { try Files.replaceDurably(archiveMarker, []) }
-        var idleSessions = 0
-        _ = try PrepareStop(successor: nil).run(in: context, idleSessions: &idleSessions)
+        try PrepareStop(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
     }
 

@@ -67,12 +67,16 @@ struct Jobs: Sendable {
         return foreground
     }
 
-    /// - Returns: the checkpoint of a switchover, or its step with the clients, if one runs.
+    /// - Returns: the checkpoint of a switchover, if one runs.
     mutating func cancelSwitchoverCheckpoint() -> Job? {
-        switch checkpoint?.order {
-        case .checkpoint(.some, _), .clients: break
-        default: return nil
-        }
+        guard case .checkpoint(.some, _) = checkpoint?.order else { return nil }
+        checkpoint?.isCancelled = true
+        return checkpoint
+    }
+
+    /// - Returns: the job that prepares the clients for a stop, if one runs.
+    mutating func cancelClientStep() -> Job? {
+        guard case .clients = checkpoint?.order else { return nil }
         checkpoint?.isCancelled = true
         return checkpoint
     }

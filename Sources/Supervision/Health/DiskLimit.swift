@@ -43,6 +43,13 @@ extension Rule {
         })
 }
 
+extension Node {
+    /// For a rule before `limit-writes` that may wait for minutes, in which the disk may fill.
+    func waitWhileClientsWrite(_ reason: String) -> Action {
+        Rule.limitWrites.applies(self) ? Rule.limitWrites.action(self) : .wait(reason)
+    }
+}
+
 /// How near one member's disks are to the limit.
 private struct Fullness {
     /// A few per cent of a small disk do not hold the WAL that is written until the limit is in force.

@@ -17,7 +17,17 @@ extension StatusReport {
     }
 
     /// What follows from this status alone.
-    var survey: [Problem] { outageProblems + members.flatMap(problems(of:)) + backupProblems + setupProblems }
+    var survey: [Problem] {
+        outageProblems.filter { !($0.isOf(.noWrites) && primaryTellsOutage) }
+            + members.flatMap(problems(of:)) + backupProblems + setupProblems
+    }
+
+    /// The primary's own alarm says that clients can't write, and why.
+    private var primaryTellsOutage: Bool {
+        members.contains { line in
+            line.name == primary && (line.barsClients || line.found.contains { $0.isOf(.writesStuck) })
+        }
+    }
 
     /// Whether the cluster does what it is for.
     public var isInService: Bool { writable || followsSource }
@@ -51,11 +61,6 @@ extension StatusReport {
                 .sourceFails, sourceSummary, remedy: "repair the source, or promote this cluster",
                 after: Self.sourceDelay)
             return source?.failure == nil && leader != nil ? problem.routine(for: nil) : problem
-        }
-        if let line = members.first(where: { $0.name == primary }),
-            line.barsClients || line.found.contains(where: { $0.isOf(.writesStuck) })
-        {
-            return nil
         }
         let problem = Problem.alarm(
             .noWrites, "clients can't write\(why)", remedy: remedy, after: Self.outageDelay)

@@ -27,9 +27,9 @@ extension Rule {
         name: "await-sessions", why: "Postgres stops only when its sessions are ready to move.",
         applies: { node in node.dueMove.map { $0.phase != .ready && $0.phase != .done } ?? false },
         action: { node in
-            .wait(
-                node.sessionMove?.isClosed == true
-                    ? "sessions are being drained" : "idle sessions leave the primary")
+            node.sessionMove?.isClosed == true
+                ? .wait("sessions are being drained")
+                : node.waitWhileClientsWrite("idle sessions leave the primary")
         })
 }
 
@@ -100,6 +100,7 @@ extension Node {
             && refusalToRestart == nil
         guard holdsPrimacy, isAlive, move.isRestart ? isRestarting : switchover.isRunning else {
             sessionMove = nil
+            if let job = jobs.cancelClientStep() { emit(.cancelOrder(job.id)) }
             return
         }
         changeSessionMove { [now] in $0.expire(at: now) }

@@ -24,7 +24,6 @@ struct SessionMove: Sendable {
     private static let lastTime = Duration.milliseconds(500)
 
     let isRestart: Bool
-    let keepsSessions: Bool
     private let isCrowded: Bool
     private(set) var phase: Phase
     /// When the first step was ordered.
@@ -42,9 +41,7 @@ struct SessionMove: Sendable {
 
     /// Nil when there is nothing to do before the stop.
     init?(isRestart: Bool, keepsSessions: Bool, idleSessions: Int) {
-        (self.isRestart, self.keepsSessions, isCrowded) = (
-            isRestart, keepsSessions, idleSessions >= Self.crowd
-        )
+        (self.isRestart, isCrowded) = (isRestart, idleSessions >= Self.crowd)
         guard keepsSessions || isCrowded else { return nil }
         phase = keepsSessions ? .counting : .endingIdle
     }
@@ -127,10 +124,11 @@ struct SessionMove: Sendable {
         }
     }
 
-    /// A step that has failed only leaves more to the stop.
+    /// A step that has failed only leaves more to the stop. A server that can't be asked may have no slot left.
     mutating func finished(_ step: ClientStep, slots: [FreeSlots]) {
         switch (step, phase) {
-        case (.count, .counting): (phase, self.slots) = (.surveying, slots)
+        case (.count, .counting):
+            (phase, self.slots) = (.surveying, slots.isEmpty ? [FreeSlots(count: 0)] : slots)
         case (.endIdle, .endingIdle): phase = .done
         case (.drain, .draining): phase = .sealing
         default: break

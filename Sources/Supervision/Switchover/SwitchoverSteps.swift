@@ -44,10 +44,8 @@ extension Rule {
         name: "switchover-await-checkpoint", why: "Clients go on writing until the checkpoint is done.",
         applies: { $0.switchover.run?.phase == .checkpointing },
         action: { node in
-            // The disk may fill during those minutes.
-            if Rule.limitWrites.applies(node) { return Rule.limitWrites.action(node) }
             let progress = node.jobs.checkpoint?.progress.map { ": \($0)" } ?? ""
-            return .wait("checkpoint before the switchover" + progress)
+            return node.waitWhileClientsWrite("checkpoint before the switchover" + progress)
         })
 
     static let switchoverAwaitTarget = Rule(

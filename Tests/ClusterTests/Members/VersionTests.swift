@@ -50,6 +50,32 @@ extension RealPostgres {
         }
 
         @Test(
+            "Kept sessions move between primaries and through proxies of both versions",
+            .enabled(if: previous != nil, hint))
+        func keptSessions() throws {
+            let old = Programs(directory: try #require(Self.previous))
+            try SessionStage.run { stage in
+                let (cluster, former) = (stage.cluster, stage.cluster.nodes[2])
+                #expect(try former.stop(within: Arena.timeout) == .status(0))
+                try former.install(old)
+                try former.start()
+                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                let sessions = try stage.crowd(
+                    81, after: "set app.tenant = 7; prepare p as select current_setting('app.tenant')")
+                let next = cluster.others(than: try cluster.primary()).filter { $0.name != former.name }
+                for target in [next[0], former, next[0]] {
+                    try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                    try former.order("switchover", "--to", target.name)
+                    // Every other session stays unused, and so takes its statement along unparsed.
+                    for session in stride(from: 0, to: sessions.count, by: 2).map({ sessions[$0] }) {
+                        #expect(try session.outcome(of: "execute p") == "7")
+                    }
+                }
+                for session in sessions { #expect(try session.outcome(of: "execute p") == "7") }
+            }
+        }
+
+        @Test(
             "Founders of the last release and of this one begin a cluster, and rotate a password in it",
             .enabled(if: previous != nil, hint))
         func founders() throws {

@@ -20,8 +20,9 @@ struct PrepareStop {
     /// Larger segments are not filled.
     private static let mostPieces = 64
 
-    /// - Returns: `CheckpointRounds.shortest`.
-    func run(in context: OperationContext, idleSessions: inout Int) throws -> Duration? {
+    /// - Returns: `CheckpointRounds.shortest`, and how many sessions were idle all along.
+    @discardableResult
+    func run(in context: OperationContext) throws -> (shortest: Duration?, idleSessions: Int) {
         let session = try context.openSession()
         let idle = try IdleSessions.names(on: session, until: context.deadline)
         var rounds = CheckpointRounds()
@@ -31,11 +32,11 @@ struct PrepareStop {
         if let bytes = prewarm?.finish(), bytes > 0 {
             Log.info("prewarmed the next primary", [("bytes", "\(bytes)")])
         }
-        idleSessions = try IdleSessions.names(on: session, until: context.deadline).count(
-            where: idle.contains)
-        guard let successor else { return nil }
+        let idleSessions = try IdleSessions.names(on: session, until: context.deadline).intersection(idle)
+            .count
+        guard let successor else { return (nil, idleSessions) }
         // Where the disk can't keep up, more WAL only sets the successor back.
-        guard rounds.hasBecomeShort else { return rounds.shortest }
+        guard rounds.hasBecomeShort else { return (rounds.shortest, idleSessions) }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
         // This one writes what has changed since, and in a nearly full segment creates the next.
@@ -45,7 +46,7 @@ struct PrepareStop {
         {
             try StandbyFlush(standby: successor, timeout: Self.successorTimeout).wait(on: session)
         }
-        return rounds.shortest
+        return (rounds.shortest, idleSessions)
     }
 
     private func checkpoint(
