@@ -73,6 +73,18 @@ package struct Postmaster {
         try children("checkpointer").first.map { Checkpointer(pid: $0.pid) }
     }
 
+    /// The processes of clients that have not logged in yet.
+    func logins() throws(SystemError) -> [Int32] {
+        try ProcessTable.children(besideTheirParent: entry.pid).map(\.pid).filter(Self.isLoggingIn)
+    }
+
+    /// Until its client's first packet a process has the postmaster's title.
+    static func isLoggingIn(_ child: Int32) -> Bool {
+        let words = ProcessTable.title(of: child).split(separator: " ")
+        guard let first = words.first, let last = words.last else { return false }
+        return first != "postgres:" || last == "initializing" || last == "authentication"
+    }
+
     private func children(_ kind: String) throws(SystemError) -> [ProcessTable.Entry] {
         let titles = ["postgres: \(kind)", "postgres: \(instance.clusterName): \(kind)"]
         return try ProcessTable.children(besideTheirParent: entry.pid).filter { child in

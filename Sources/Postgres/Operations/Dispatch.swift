@@ -38,6 +38,7 @@ extension OperationContext {
             }
             found.drainTime = began.elapsed
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
+                if draining > .zero { Drain(context: self).awaitLogins(within: draining / 5) }
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable, isPatient: isPatient)
             }
         case .freeze: try Freeze().run(in: self)

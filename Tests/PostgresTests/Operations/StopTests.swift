@@ -153,6 +153,38 @@ import Testing
         }
     }
 
+    @Test(.requiresPostgres) func aLoginIsNotBrokenOffByAPlannedStop() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                let context = a.context(Cancellation()) { _ in }
+                // The drain's own session is open before logins become slow.
+                _ = try context.statusQuery.connected(until: Deadline.after(.seconds(30)))
+                try a.sql("alter system set pre_auth_delay = 2")
+                try a.sql("select pg_reload_conf()")
+                #expect(waitUntil("logins are slow") { (try? a.sql("show pre_auth_delay")) == "2s" })
+                let failure = Mutex<String?>(nil)
+                // The thread only reads its address.
+                nonisolated(unsafe) let server = a
+                let client = try Thread.start(name: "client") {
+                    do {
+                        _ = try server.openRemote(
+                            "postgres", Instance.credentials.operatorPassword, ["application_name": "app"])
+                    } catch { failure.withLock { $0 = "\(error)" } }
+                }
+                let postmaster = try #require(Postmaster.find(context.instance))
+                #expect(waitUntil("the login has begun") { (try? postmaster.logins())?.isEmpty == false })
+                #expect(
+                    context.outcome(of: .stop(bound: .seconds(30), draining: .seconds(86_400))).result
+                        == .done)
+                client.join()
+                let told = failure.withLock { $0 }
+                #expect(told?.contains("administrator command") ?? true, "\(told ?? "")")
+            }
+        }
+    }
+
     @Test(.requiresPostgres) func onlyIdleSessionsEndBeforeTheDrain() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {

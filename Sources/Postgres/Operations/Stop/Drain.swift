@@ -59,6 +59,20 @@ struct Drain {
         }
     }
 
+    /// No view shows a login, and a shutdown would break it off without an error. A proxy may have passed one
+    /// on just before it heard of the hold, so this comes last.
+    func awaitLogins(within limit: Duration) {
+        guard let postmaster = Postmaster.find(context.instance) else { return }
+        let end = Deadline.after(limit)
+        do {
+            var awaited = try postmaster.logins()
+            while !awaited.isEmpty, !end.isPast, !context.cancellation.isCancelled {
+                Deadline.pause(.milliseconds(1))
+                awaited = awaited.filter(Postmaster.isLoggingIn)
+            }
+        } catch { Log.warning("logins can't be waited for", [("error", "\(error)")]) }
+    }
+
     /// Commits with `synchronous_commit = off` or `local` outlast a shutdown that is cut short.
     ///
     /// - Parameter successor: the standby that must have them all, for which all sessions are ended first.
