@@ -9,6 +9,7 @@ import json
 import os
 import re
 import sys
+import tempfile
 from pathlib import Path
 
 import asyncpg.protocol
@@ -25,6 +26,7 @@ WORDS = {
     "asyncpg": ["--ignore=tests/test__sourcecode.py", "-k", "not ConnectionAttributes"],
 }
 ENDED = re.compile(r"57P01|terminating connection due to administrator command")
+CLOSED = "InterfaceError: connection is closed"
 # These tests give a statement less time than a switchover takes, or compare the ID of their server process.
 WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
 ASKS_FOR_PROCESS = ("test_listen_02",)
@@ -34,7 +36,7 @@ class Watch:
     """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody."""
 
     def __init__(self):
-        self.outcomes, self.is_told = {}, False
+        self.outcomes, self.is_told, self.group_told = {}, False, None
         receive = asyncpg.protocol.Protocol.data_received
         make = psycopg.errors.AdminShutdown.__init__
 
@@ -54,7 +56,9 @@ class Watch:
         self.is_told = False
         # All tests of psycopg share this connection.
         for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
-            if shared.cached_result and getattr(shared.cached_result[0], "closed", True):
+            if shared.cached_result and getattr(
+                shared.cached_result[0], "closed", True
+            ):
                 shared.cached_result = None
 
     def pytest_runtest_logreport(self, report):
@@ -63,12 +67,21 @@ class Watch:
             crash = getattr(report.longrepr, "reprcrash", None)
             outcome = report.outcome
             text = f"{crash.message if crash else ''}\n{report.longreprtext}"
-        self.outcomes[report.nodeid] = (outcome, text, self.is_told)
+        # The tests of a class of asyncpg may share a connection.
+        group = report.nodeid.rpartition("::")[0]
+        if self.is_told:
+            self.group_told = group
+        was_told = group == self.group_told and CLOSED in text
+        self.outcomes[report.nodeid] = (outcome, text, self.is_told or was_told)
 
 
 def run(room, driver, result):
     words = ["-q", "--timeout=60", "--tb=short", "-o", f"cache_dir={result}.cache"]
+    # A test that has failed leaves its connection open, and the warning would fail a later one.
+    words += ["-W", "ignore::pytest.PytestUnraisableExceptionWarning"]
     watch = Watch()
+    # The suites leave files behind.
+    tempfile.tempdir = os.environ["TMPDIR"] = str(Path(result).parent)
     os.chdir(Path(room, driver))
     sys.path.insert(0, os.getcwd())
     with open(os.devnull, "w") as nowhere, contextlib.redirect_stdout(nowhere):

@@ -124,7 +124,7 @@ struct SessionMove: Sendable {
         }
     }
 
-    /// A step that has failed only leaves more to the stop. A server that can't be asked may have no slot left.
+    /// A step that has failed only leaves more to the stop. A server that can't be asked may be full.
     mutating func finished(_ step: ClientStep, slots: [FreeSlots]) {
         switch (step, phase) {
         case (.count, .counting):

@@ -59,19 +59,22 @@ extension RealPostgres {
                 #expect(try former.stop(within: Arena.timeout) == .status(0))
                 try former.install(old)
                 try former.start()
-                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
-                let sessions = try stage.crowd(
-                    81, after: "set app.tenant = 7; prepare p as select current_setting('app.tenant')")
+                try cluster.until(cluster.bearsALoss, seenBy: [former], within: Arena.timeout)
+                try cluster.until("its proxy serves") { (try? stage.open(former)) != nil }
+                let sessions = try stage.crowd(81, after: "prepare p as select current_setting('app.tenant')")
+                for session in sessions { try session.run("set app.tenant = 7") }
+                func expectKept(_ used: [Session]) throws {
+                    let outcomes = Set(try used.map { try $0.outcome(of: "execute p") })
+                    try #require(outcomes == ["7"], "\(former.logTail(25))")
+                }
                 let next = cluster.others(than: try cluster.primary()).filter { $0.name != former.name }
                 for target in [next[0], former, next[0]] {
                     try cluster.until(cluster.bearsALoss, within: Arena.timeout)
                     try former.order("switchover", "--to", target.name)
                     // Every other session stays unused, and so takes its statement along unparsed.
-                    for session in stride(from: 0, to: sessions.count, by: 2).map({ sessions[$0] }) {
-                        #expect(try session.outcome(of: "execute p") == "7")
-                    }
+                    try expectKept(stride(from: 0, to: sessions.count, by: 2).map { sessions[$0] })
                 }
-                for session in sessions { #expect(try session.outcome(of: "execute p") == "7") }
+                try expectKept(sessions)
             }
         }
 
