@@ -56,7 +56,8 @@ extension Rule {
         // A standby that a restart makes ready is restarted.
         restartUnready, resumeReplay,
         // Failover: a standby freezes for a later leader.
-        deferStart, startFrozen, awaitDisk, freeze, clearReplay, readLogEnd, raiseSettings, heldFrozen,
+        deferStart, startFrozen, awaitDisk, freeze, endDelay, clearReplay, readLogEnd, raiseSettings,
+        heldFrozen,
         // Failover: the leader chooses and promotes.
         burnPromotion, openLineage, promotionFailed, promote, awaitPromotion, paused, transfer, pullTail,
         awaitLeftBehind, reserveTimeline, stepAside, awaitFreeze,

@@ -121,6 +121,7 @@ enum EffectText {
                 + " slots \(configuration.slots.map { String($0.dropFirst(10).prefix(1)) })"
                 + standbys(configuration) + (configuration.isReadOnly ? ", read-only" : "")
                 + (configuration.savesSpace ? ", saving space" : "")
+                + (configuration.replayDelay == .zero ? ", without delay" : "")
         }
     }
 

@@ -285,7 +285,7 @@ struct Words {
         if let text = command["unusable"] { report.unusable = String(text.map { $0 == "_" ? " " : $0 }) }
         if let text = command["unpromotable"] {
             report.unpromotable = text == "none" ? nil : String(text.map { $0 == "_" ? " " : $0 })
-            report.isKeptBehind = text == "its_replay_is_paused"
+            report.isKeptBehind = ["its_replay_is_paused", "its_replay_is_delayed"].contains(text)
         }
         if let text = command["replayed"] { report.replayed = LSN(text) }
         report.hasReplayedAll = command.has("exhausted")

@@ -53,6 +53,7 @@ extension Node {
         }
         let rest = remainder(of: document, heard, in: wanted ?? document.primaryRegion)
         guard let first = rest.voters.first else { return .refused(nobodyLeft(document, heard, rest.region)) }
+        if let refusal = refusalToEndPause(of: [rest.target ?? first]) { return refusal }
         let loss = lossOfGeneration(document, heard, gone)
         let lines = loss + outlook(document, rest, gone)
         var answer = CommandAnswer(verdict: .accepted, lines: lines, target: first)
@@ -195,6 +196,16 @@ extension Node {
             "the voters become \(names(rest.voters)), in region \(rest.region), and the member there with "
                 + "the most WAL is promoted"
         ]
+        if rest.syncMembers.count == 1, let last = rest.syncMembers.first,
+            last == me
+                ? isKeptBehind
+                : report(of: last)?.report.unfitCode == .keptBehind
+                    || document.member(last)?.isDelayed == true
+        {
+            lines.append(
+                "the delay of \(last) ends, and it replays all its WAL: copy from it first what you need"
+            )
+        }
         if !gone.isEmpty {
             lines += [
                 "\(names(gone)) may still run, cut off from here: a primary among them takes writes until "

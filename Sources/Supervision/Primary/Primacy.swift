@@ -54,7 +54,7 @@ extension Node {
     func managedConfiguration(asPrimary: Bool) -> ManagedConfiguration? {
         var configuration = asPrimary ? view.asPrimary : view.asStandby
         configuration?.savesSpace = space.isSaving
-        if !asPrimary { configuration?.replayDelay = replayDelay }
+        if !asPrimary { configuration?.replayDelay = isLastResort ? .zero : replayDelay }
         return configuration
     }
 

@@ -10,6 +10,16 @@ extension Rule {
         applies: { $0.isHeadingPastFork && $0.mayTry(.stop) },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
+    static let endDelay = Rule(
+        name: "end-delay",
+        why: "A delayed standby that a forced quorum is to promote replays all its WAL at once.",
+        applies: { node in
+            node.isLastResort && node.postgres.state == .standby && node.isKeptBehind && !node.isReplayPaused
+                && node.postgres.applied?.replayDelay != .zero && node.jobs.background == nil
+                && node.mayTry(.configure)
+        },
+        action: { Rule.configureStandby.action($0) })
+
     static let awaitDelay = Rule(
         name: "await-delay",
         why: "A delayed or paused standby connects upstream once it has replayed the WAL it has.",
@@ -25,6 +35,15 @@ extension Rule {
 extension Node {
     /// A fresh copy has no past to keep, and would not stream for as long as the delay lasts.
     var replayDelay: Duration? { rejoin.isFreshCopy ? nil : settings.replayDelay }
+
+    /// A forced quorum has left no other member to promote.
+    var isLastResort: Bool {
+        guard let document, let override = document.pendingOverride, override.kind == .quorum else {
+            return false
+        }
+        let able = document.voters.all.filter { document.member($0)?.neverLeads == false }
+        return (override.target.map { [$0] } ?? able) == [me]
+    }
 
     /// This delayed standby receives nothing, and that is in order.
     var isWorkingOffDelay: Bool {

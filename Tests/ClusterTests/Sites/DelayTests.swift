@@ -43,6 +43,50 @@ extension RealPostgres {
             }
         }
 
+        @Test(
+            "A forced quorum promotes the only survivor without waiting for its delay",
+            arguments: [true, false])
+        func lastSurvivor(isTagged: Bool) throws {
+            let cluster = try Arena.makeCluster(nodes: 2, spares: 1, lease: .seconds(4))
+            defer { _ = try? cluster.destroy() }
+            let late = cluster.spares[0]
+            if isTagged { try late.configure(["tags": "delay=1h"]) }
+            try cluster.start()
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
+            try late.start()
+            try cluster.until(.replica(late.name), within: Arena.timeout)
+            if !isTagged {
+                _ = try late.value(
+                    "alter system set recovery_min_apply_delay = '1h'", "select pg_reload_conf()")
+            }
+            try cluster.until("the delay is in force") {
+                try late.value("show recovery_min_apply_delay") == "1h"
+            }
+            let end = try cluster.primary().value(
+                "create table treasure as select 7 as worth", "select pg_current_wal_lsn()")
+            try cluster.until("it has the WAL") {
+                try late.value("select pg_last_wal_receive_lsn() >= '\(end ?? "")'") == "t"
+            }
+            try cluster.nodes.losePower()
+
+            _ = try late.value("select pg_wal_replay_pause()")
+            try cluster.until("a pause is not ended", within: Arena.timeout) {
+                try late.command("quorum", "force", "--dry-run").error.contains("pg_wal_replay_resume()")
+            }
+            _ = try late.value("select pg_wal_replay_resume()")
+            try cluster.until("the end of the delay is foretold", within: Arena.timeout) {
+                try late.command("quorum", "force", "--dry-run").output.contains(
+                    "the delay of \(late.name) ends")
+            }
+            try late.order(
+                "quorum", "force", "--yes", "--without", cluster.nodes.map(\.name).joined(separator: ","))
+            try cluster.until(.primary(is: late.name), seenBy: [late], within: Arena.timeout)
+            #expect(
+                try late.value("update treasure set worth = worth + 1 returning worth", at: late.entrance)
+                    == "8")
+            try cluster.destroy()
+        }
+
         /// As docs/operate/streaming.md has it.
         private func rescue(from late: ClusterNode, _ cluster: Cluster) throws {
             _ = try late.value("select pg_wal_replay_pause()")
