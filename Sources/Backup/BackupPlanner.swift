@@ -14,7 +14,8 @@ extension BackupSchedule {
     {
         guard isAutomatic else { return nil }
         let past = catalog.backups.filter { $0.began <= now + Self.clockTolerance }
-        guard !catalog.beginsAnew, let full = past.last(where: { $0.kind == .full }) else {
+        guard !catalog.beginsAnew, !catalog.needsFull, let full = past.last(where: { $0.kind == .full })
+        else {
             return (.full, now)
         }
         // An incremental backup is the operator's own addition, and puts off nothing.
@@ -135,6 +136,7 @@ extension BackupCatalog {
         // Later backups build on a full one also when its own WAL is gone.
         record.newestFull = backups.last { $0.kind == .full }.map { .init(label: $0.label, ended: $0.ended) }
         (record.restorableFrom, record.gap, record.damage) = (spans.first?.from.time, failure, damage)
+        record.broken = brokenLabels
         return record
     }
 }

@@ -90,10 +90,12 @@ public struct BackupRun: Sendable {
     /// Removes the backups and the WAL that `--keep` does not ask for. pgBackRest is given a number of
     /// backups, so that it reads no clock.
     ///
-    /// - Parameter now: a time that the majority has agreed with.
-    public func expire(at now: Int64, isWanted: () -> Bool) throws(BackupError) {
+    /// - Parameters:
+    ///   - now: a time that the majority has agreed with.
+    ///   - broken: see `BackupRecord.broken`.
+    public func expire(at now: Int64, broken: [String], isWanted: () -> Bool) throws(BackupError) {
         let info = try tool.run(["info", "--output=json"], within: .seconds(120), isWanted: isWanted)
-        let retention = try Retention(parsing: info)
+        let retention = try Retention(parsing: info, broken: broken)
         // With its highest number, pgBackRest removes only what interrupted backups and expiries have left.
         let count = retention.fullBackupsToKeep(days: policy.schedule.retentionDays, at: now) ?? 9_999_999
         let words = ["--repo1-retention-full-type=count", "--repo1-retention-full=\(count)", "expire"]

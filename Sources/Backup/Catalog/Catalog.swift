@@ -22,6 +22,8 @@ public struct BackupCatalog: Hashable, Sendable {
         public var storedBytes: UInt64
         /// pgBackRest found pages with a wrong checksum, and copied them as they were.
         public var hasErrors = false
+        /// A restore test has found files that it needs missing or damaged; nil otherwise.
+        public var isBroken: Bool?
         /// Postgres' major version; nil from an agent of release 0.3.
         public var major: Int?
         /// False for a backup of WAL that a failover has cut off.
@@ -40,6 +42,7 @@ public struct BackupCatalog: Hashable, Sendable {
             case bytes
             case storedBytes = "stored_bytes"
             case hasErrors = "has_errors"
+            case isBroken = "broken"
             case major
             case isOnHistory = "on_history"
             case isRestorable = "restorable"
@@ -118,6 +121,10 @@ public struct BackupCatalog: Hashable, Sendable {
     /// The catalogs of the other system identifiers, oldest first, if they were asked for.
     public var former: [BackupCatalog] = []
     var periods: [Period] = []
+    /// For each label, the earlier backups whose files it needs.
+    var references: [String: [String]] = [:]
+    /// What another repository may supply: a history file, or the segments of a short gap, in each element.
+    var lackedFiles: [[String]] = []
 
     public init() {}
 

@@ -18,7 +18,7 @@ struct CatalogInfo {
     /// The names of segments with a position that lies in them, from which their size follows.
     private(set) var samples: [(segment: String, lsn: LSN)] = []
     /// For each label, the earlier backups whose files it needs.
-    private var references: [String: [String]] = [:]
+    private(set) var references: [String: [String]] = [:]
     /// The newest label of any backup, also of one that is left out of `backups`.
     let lastLabel: String?
     let systemIdentifier: UInt64
@@ -35,7 +35,8 @@ struct CatalogInfo {
         guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code), !stanza.db.isEmpty else {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
             let words = said.split(whereSeparator: \.isWhitespace).joined(separator: " ")
-            throw BackupError("the backup repository can't be read: pgBackRest: \(words)")
+            let advice = words.hasPrefix("missing stanza") ? PgBackRest.adviceOnEmptiness : ""
+            throw BackupError("the backup repository can't be read: pgBackRest: \(words)\(advice)")
         }
         return Dictionary(grouping: stanza.db.sorted { $0.id < $1.id }, by: \.systemIdentifier).values
             .map { CatalogInfo($0, of: stanza) }.sorted { $0.archive.number < $1.archive.number }

@@ -168,6 +168,8 @@ private struct CatalogReading {
         }
         (catalog.systemIdentifier, catalog.version) = (info.systemIdentifier, info.version)
         (catalog.note, catalog.noteFailure, catalog.foreignTimelines) = (note, noteFailure, foreign.sorted())
+        catalog.references = info.references
+        catalog.markBroken(note?.brokenBackups ?? [])
         return catalog
     }
 

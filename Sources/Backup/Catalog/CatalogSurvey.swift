@@ -47,6 +47,14 @@ struct CatalogSurvey {
                     timeline: own == first.timeline ? own : target(passing: own) ?? own, major: first.major))
         }
         catalog.gaps = gaps(between: stretches, catalog.backups.filter(\.isOnHistory))
+        let oldest = max(2, backups.map(\.timeline).min() ?? timeline)
+        let lacked = (history.branches.map(\.timeline) + [timeline]).filter {
+            $0 >= oldest && !histories.contains($0)
+        }
+        let short = catalog.gaps.filter { (1...GapFilling.longestGap).contains($0.from.behind($0.to)) }
+        catalog.lackedFiles =
+            lacked.map { [WALNames.history($0)] }
+            + short.map { ($0.from.bytes / segmentBytes..<$0.to.bytes / segmentBytes).map(name) }
         return catalog
     }
 

@@ -12,18 +12,22 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
     public var access: AccessPolicy?
     /// No restore follows these.
     public var foreignTimelines: [Timeline]
+    /// See `BackupRecord.broken`.
+    public var brokenBackups: [String]?
 
     private enum CodingKeys: String, CodingKey {
         case access
         case foreignTimelines = "foreign_timelines"
+        case brokenBackups = "broken_backups"
     }
 
     /// - Parameter document: a committed one, since a deposed primary would take its successor for foreign.
-    public init(_ document: ClusterDocument, after former: RepositoryNote?) {
+    public init(_ document: ClusterDocument, for rank: RepositoryRank, after former: RepositoryNote?) {
         let known =
             (former?.foreignTimelines ?? [])
             + document.repositories.flatMap { document.backups($0)?.record?.foreignTimelines ?? [] }
         (access, foreignTimelines) = (document.wantedAccess, Set(known).sorted())
+        brokenBackups = document.backups(rank)?.record?.broken
     }
 
     init(_ json: String) throws(BackupError) {

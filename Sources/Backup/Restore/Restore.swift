@@ -128,7 +128,9 @@ public struct Restore {
                 let bytes = UInt64(Double(total) * share)
                 onProgress(RestoreProgress(phase: .copying, bytes: bytes, totalBytes: total))
             }
-        } catch { throw BackupError("backup \(plan.backup) can't be restored: \(error)") }
+        } catch {
+            throw BackupError("backup \(plan.backup) can't be restored: \(error)", status: error.status)
+        }
         for name in try Files.list(lower) where !["lost+found", Self.workName].contains(name) {
             try Files.move("\(lower)/\(name)", to: instance.data(name))
         }

@@ -41,7 +41,7 @@ public struct RestorePlan: Hashable, Sendable {
     let consistentAt: RestoreTime
     /// The backup has damaged pages.
     let hasErrors: Bool
-    /// Says that the backup nearest to the target has damaged pages, and what the restore does about it.
+    /// Says that the backup nearest to the target is damaged, and what the restore does about it.
     public private(set) var damage: String?
 
     /// - Throws: for a target that can't be restored, with the nearest one that can.
@@ -71,10 +71,18 @@ public struct RestorePlan: Hashable, Sendable {
         }
         // WAL does not carry the damage of a disk, so an earlier backup gives the same data without it.
         let nearest = choice.backup
-        let sound = catalog.backups(in: choice.span).last { !$0.hasErrors && $0.stop < nearest.stop }
-        let taken = nearest.hasErrors ? sound ?? nearest : nearest
+        let sound = catalog.backups(in: choice.span).last {
+            !$0.hasErrors && $0.isBroken != true && $0.stop < nearest.stop
+        }
+        let taken = nearest.hasErrors || nearest.isBroken == true ? sound ?? nearest : nearest
         (backup, bytes, start, hasErrors) = (taken.label, taken.bytes, taken.start, taken.hasErrors)
         (timeline, consistentAt) = (choice.span.timeline, RestoreTime(seconds: taken.ended))
+        if nearest.isBroken == true {
+            damage =
+                BackupRecord.text(ofBroken: nearest.label)
+                + (sound == nil
+                    ? ", and no earlier one reaches the target" : ", so \(backup) is restored instead")
+        }
         guard nearest.hasErrors else { return }
         damage =
             "backup \(nearest.label) holds damaged pages that fail their checksum"

@@ -7,6 +7,8 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     public var stanza: String
     /// Nil from an agent of release 0.3.
     public var rank: RepositoryRank?
+    /// The location of the cluster's other repository, if the operator has named none.
+    public var otherLocation: String?
     public var mark: RestoreMark?
     /// Why the primary has named no position.
     public var whyNoMark: String?
@@ -24,6 +26,7 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         case location
         case stanza
         case rank
+        case otherLocation = "other_location"
         case mark
         case whyNoMark = "why_no_mark"
         case systemIdentifier = "system_identifier"
@@ -41,6 +44,17 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
     }
 
+    /// The same for the repository at `otherLocation`.
+    public var other: RestoreSource? {
+        otherLocation.map { location in
+            var other = self
+            (other.location, other.otherLocation, other.rank) = (
+                location, nil, rank == .second ? .first : .second
+            )
+            return other
+        }
+    }
+
     /// For the cluster's own repository.
     public func tool(on instance: PostgresInstance) -> PgBackRest {
         PgBackRest(instance, stanza: stanza, rank: rank ?? .first)
@@ -51,15 +65,17 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     /// - Parameters:
     ///   - major: the version to take where several would do.
     ///   - directory: where the chosen version's programs are; nil has them looked for.
+    ///   - isTest: a backup that has failed a restore test is tried again, since its files may be back.
     /// - Returns: the plan, the tool with the programs of the chosen version, and that version's catalog.
     public func plan(
         to target: RestoreTarget, major: Int? = nil, programsIn directory: String? = nil, by tool: PgBackRest,
-        isWanted: @escaping () -> Bool
+        isTest: Bool = false, isWanted: @escaping () -> Bool
     ) throws -> (plan: RestorePlan, tool: PgBackRest, catalog: BackupCatalog) {
         var cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
         cluster?.systems = systems ?? []
         let all = try BackupCatalog.read(tool, cluster: cluster, withFormer: true, isWanted: isWanted)
-        let catalog = try all.version(for: target, major: major)
+        var catalog = try all.version(for: target, major: major)
+        for index in catalog.backups.indices where isTest { catalog.backups[index].isBroken = nil }
         var source = self
         if catalog.systemIdentifier != all.systemIdentifier { source.mark = nil }
         let plan: RestorePlan

@@ -63,12 +63,12 @@ public struct Verify: Sendable {
         _ = nice(5)
         removeLeftovers()
         defer { removeLeftovers() }
-        var (backup, failure): (String?, String?)
+        var (backup, failure, broken): (String?, String?, String?)
         var lacksRoom: String?
         var log = ""
         do {
             let (plan, tool, _) = try source.plan(
-                to: .latest, by: source.tool(on: instance), isWanted: isWanted)
+                to: .latest, by: source.tool(on: instance), isTest: true, isWanted: isWanted)
             backup = plan.backup
             let room = DiskRoom(
                 at: Files.directory(of: directory), beside: instance, limit: diskLimit, keeping: Self.reserve)
@@ -88,6 +88,7 @@ public struct Verify: Sendable {
         } catch {
             let kept = (try? Files.readText(log)).map { instance.keepLog(of: "restore-test", $0) }
             failure = "\(error)".prefix(BackupRecord.mostTextBytes - 200) + (kept ?? "")
+            broken = backup.flatMap { Self.brokenBackup(in: error, restoring: $0) }
         }
         if let lacksRoom { return VerifyNews(member: member, refusal: lacksRoom, isLasting: true) }
         guard isWanted() else { return VerifyNews(member: member, refusal: "the test was called off") }
@@ -95,7 +96,21 @@ public struct Verify: Sendable {
         news.result = BackupVerification(
             ended: WallClock.now().seconds, member: member, backup: backup, target: mark.lsn, failure: failure
         )
+        news.result?.broken = broken
         return news
+    }
+
+    /// pgBackRest's statuses for a wrong checksum, a wrong format, a missing file and a failed decryption.
+    private static let faultsOfFiles: [Int32] = [26, 29, 55, 95]
+
+    /// The file may be that of an earlier backup, on which the restored one builds.
+    private static func brokenBackup(in error: any Error, restoring label: String) -> String? {
+        guard let error = error as? BackupError, error.status.map(faultsOfFiles.contains) == true else {
+            return nil
+        }
+        return error.description.firstMatch(of: #//(\d{8}-\d{6}F(?:_\d{8}-\d{6}[DI])?)//#).map {
+            String($0.1)
+        } ?? label
     }
 }
 

@@ -65,6 +65,7 @@ public struct CopyAdoption {
         if !identifier.isBeingReplaced {
             try settings.detach()
             try removeLeftovers()
+            try note(try MemoryFit(copy).run())
             try note(try CopyRecovery(copy: copy, doing: doing).run())
         }
         let renamed = "the data has the new system identifier \(try identifier.replace())"

@@ -188,7 +188,7 @@ struct DryStart {
     }
 
     /// Nil where the kernel makes more huge pages on demand.
-    private static var hugeMegabytes: Int? {
+    static var hugeMegabytes: Int? {
         let surplus = (try? Files.readText("/proc/sys/vm/nr_overcommit_hugepages")) ?? "0"
         return surplus.hasPrefix("0") ? megabytes(of: ["Hugetlb:"]) ?? 0 : nil
     }

@@ -93,9 +93,12 @@ package struct PushScript {
     /// pgBackRest's error in the last push that failed; nil when none is kept.
     package var lastError: String? {
         guard let said = try? Files.readText(logFile), !said.allSatisfy(\.isWhitespace) else { return nil }
-        let advice =
-            said.contains("different checksum")
-            ? "; another Postgres archives this timeline: stop it, then run `matriarch switchover`" : ""
+        var advice = ""
+        if said.contains("different checksum") {
+            advice = "; another Postgres archives this timeline: stop it, then run `matriarch switchover`"
+        } else if said.contains("FileMissingError"), said.contains("archive.info") {
+            advice = PgBackRest.adviceOnEmptiness
+        }
         return "\(BackupError(.status(1), said: tool.withoutSecrets(said)))\(advice) (log: \(logFile))"
     }
 

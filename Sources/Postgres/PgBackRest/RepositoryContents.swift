@@ -5,6 +5,9 @@ extension PgBackRest {
     package static let shortTimeoutOption = "--io-timeout=15"
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
+    package static let adviceOnEmptiness =
+        "; the repository is empty: mount its disk, or begin it anew by giving its location to "
+        + "`matriarch backup configure` again"
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
     public func stanzas() throws(BackupError) -> [String] {

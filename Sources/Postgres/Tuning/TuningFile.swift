@@ -53,6 +53,11 @@ package struct TuningFile {
         return true
     }
 
+    /// For data that no agent runs yet.
+    func refit(to machine: MachineSize) throws {
+        if try isOutdated() { _ = try write(Tuning(machine: machine, connections: 100)) }
+    }
+
     /// Whether the file was written for a machine of another size.
     func isOutdated() throws -> Bool {
         guard Files.exists(path), case let text = try Files.readText(path), text.hasPrefix(Self.heading)

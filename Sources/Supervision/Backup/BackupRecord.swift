@@ -25,6 +25,8 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public var overdue: String?
     /// The newest backup has damaged pages.
     public var damage: String?
+    /// The labels of the backups whose files a restore test has found missing or damaged, oldest first.
+    public var broken: [String]?
     /// The timelines that copies of the cluster have archived. No promotion takes their numbers.
     public var foreignTimelines: [Timeline]?
 
@@ -37,10 +39,20 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         case failedType = "failed_type"
         case overdue
         case damage
+        case broken
         case foreignTimelines = "foreign_timelines"
     }
 
     public init() {}
+
+    /// Why the newest backup would not restore, although the repository lists it.
+    var breakage: String? {
+        newest.flatMap { broken?.contains($0.label) == true ? Self.text(ofBroken: $0.label) : nil }
+    }
+
+    public static func text(ofBroken label: String) -> String {
+        "files of backup \(label) were missing or damaged in a restore test"
+    }
 
     /// How many foreign timelines a record names, and how many numbers a promotion skips for them.
     public static let (mostForeign, longestSkip) = (32, Timeline(1000))
@@ -62,6 +74,8 @@ public struct BackupVerification: Hashable, Codable, Sendable {
     public var target: LSN?
     /// Nil when replay reached it.
     public var failure: String?
+    /// The backup whose files were missing or damaged, if that is the failure.
+    public var broken: String?
 
     public init(ended: Int64, member: String, backup: String?, target: LSN?, failure: String?) {
         (self.ended, self.member, self.backup) = (ended, member, backup)

@@ -11,7 +11,7 @@ public struct Backups: Hashable, Codable, Sendable {
     public var verification: BackupVerification?
 
     /// The primary knows of nothing that keeps a restore from reaching the present.
-    var isRestorable: Bool { record?.newest != nil && record?.gap == nil }
+    var isRestorable: Bool { record?.newest != nil && record?.gap == nil && record?.breakage == nil }
 }
 
 extension ClusterDocument {

@@ -80,6 +80,7 @@ extension Node {
         let isPreferred = settings.prefersRepository || plan.isSourceDamaged
         let overdue = isPreferred ? nil : backups.record?.overdue
         plan.whyNoBackup = backups.record?.gap ?? backups.record?.damage ?? overdue ?? fetchFailure
+        plan.whyNoBackup = backups.record?.breakage ?? plan.whyNoBackup
         guard plan.whyNoBackup == nil else { return }
         let least = isPreferred ? 0 : Node.largeBytes
         plan.backup = CloneBackup(policy: backups.policy, label: newest.label, leastBytes: least)

@@ -174,6 +174,10 @@ struct RestoreCommand: Subcommand {
                 programsIn: invocation[.binDirectory], by: tool,
                 isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
+            if let other = source.other, RestoreProcess.isWanted() {
+                Transcript.complain("warning: \(source.location): \(error); trying \(other.location)\n")
+                return try restore(request, from: other, other.tool(on: instance), destination, process)
+            }
             throw request.repository.map(error.explained) ?? error
         }
         let plan = chosen.plan

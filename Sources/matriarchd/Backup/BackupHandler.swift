@@ -183,7 +183,8 @@ final class BackupHandler: PeerService {
         _ calls: [ControlCall], _ results: [Result<BackupCatalog, any Error>], _ status: StatusReport
     ) {
         let reports = zip(results, status.repositories.map(\.backup)).map { result, backup in
-            let catalog = (try? result.get()) ?? BackupCatalog()
+            var catalog = (try? result.get()) ?? BackupCatalog()
+            catalog.take(backup.verification)
             var report = CatalogReport(catalog, backup, archive: status.archive, at: WallClock.now().seconds)
             let (found, known) = (catalog.record, backup.record)
             if case .failure(let error) = result {

@@ -174,6 +174,7 @@ final class BackupKeeper {
         {
             read(document, archive, isPastFork: isPastFork)
         }
+        primaryState?.catalog?.take(document.backups(rank)?.verification)
         let isRecorded = record(over: document.backups(rank)?.record)
         if primaryState?.lookAt ?? .max <= Self.seconds { look() }
         let isSkipped = PushScript(tool).isSkipped
@@ -272,7 +273,7 @@ final class BackupKeeper {
         guard noting == nil, let primaryState, primaryState.catalog?.archive != nil || isSkipped,
             primaryState.noteAt <= Self.seconds
         else { return }
-        let note = RepositoryNote(document, after: primaryState.catalog?.note)
+        let note = RepositoryNote(document, for: rank, after: primaryState.catalog?.note)
         guard note != primaryState.catalog?.note || isSkipped else {
             self.primaryState?.noteFailure = nil
             return
@@ -313,10 +314,16 @@ final class BackupKeeper {
         primaryState?.wasPastFork = isPastFork
         let job = BackgroundJob("backup-catalog", on: loop)
         reading = job
+        let mayFill = isPastFork && other?.primaryState != nil && !PushScript(tool).isSkipped
+        let filling = other.flatMap { mayFill ? GapFilling(tool, from: $0.tool, scratchName: scratch) : nil }
         job.run {
-            try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: scratch) {
-                job.isWanted
+            func read() throws -> BackupCatalog {
+                try BackupCatalog.read(policy, instance, cluster: cluster, scratchName: scratch) {
+                    job.isWanted
+                }
             }
+            let catalog = try read()
+            return filling?.fill(catalog) { job.isWanted } == true ? try read() : catalog
         } then: { [weak self] result in
             self?.reading = nil
             if job.isWanted { self?.take(result, after: Self.seconds - began) }
@@ -371,7 +378,9 @@ final class BackupKeeper {
         {
             (primaryState.attempt, reason) = (Attempt(due: (due.kind, due.isRepair), tickets: []), due.reason)
         }
-        guard let kind = primaryState.attempt?.due.kind else { return }
+        guard let due = primaryState.attempt?.due.kind else { return }
+        let kind = primaryState.catalog?.needsFull == true ? .full : due
+        let broken = primaryState.catalog?.record.broken ?? node.document?.backups(rank)?.record?.broken ?? []
         self.primaryState = primaryState
         Log.notice("a backup begins", [("type", kind.rawValue), ("reason", reason)])
         let run = BackupRun(primaryState.policy, node.configuration.postgresInstance, rank: rank)
@@ -385,7 +394,7 @@ final class BackupKeeper {
             }
             do {
                 let label = try run.take(kind, isWanted: isWanted) { backupProgress.value = $0 }
-                if let now { try run.expire(at: now) { job.isWanted } }
+                if let now { try run.expire(at: now, broken: broken) { job.isWanted } }
                 return label
             } catch  where !isClockKept { throw BackupError("the clock was set during the backup") }
         } then: { [weak self] result in

@@ -29,8 +29,10 @@ final class RestoreHandler: PeerService {
         guard let rank = rank(for: call, otherwise: node.document?.soundestRepository ?? .first) else {
             return
         }
-        prepare(rank) { source in
-            guard let source else { return call.fail(.refused, Self.noBackups) }
+        prepare(rank) { [node] source in
+            guard var source else { return call.fail(.refused, Self.noBackups) }
+            let other = node.document?.backups(rank == .first ? .second : .first)
+            if call.arguments[.from] == nil { source.otherLocation = other?.policy.repository.location }
             call.reply(source)
         }
     }

@@ -8,23 +8,26 @@ import Testing
 
 /// Only `--keep` decides what expires, and never the last backup without damage.
 @Suite struct RetentionTests {
-    /// Each word is a kind, the day, and `!` for damage. Today is day 100, and 14 days are kept.
+    /// Each word is a kind, the day, `!` for damage and `?` for missing files.
+    /// Today is day 100, and 14 days are kept.
     @Test(
         arguments: [
             ("f80 f90", nil), ("f70 d71 f80 f90", 2), ("f10 f20", 1), ("f60 f70 f80! f90!", 3),
             ("f70 f80! f90!", nil), ("f60 f70! d71 f80!", 2), ("f70 f80! f90", 2), ("f70! f80!", 1),
-            ("f99 f155", nil),
+            ("f99 f155", nil), ("f70 f80? f90", nil), ("f60 f70 f80? f90?", 3),
         ] as [(String, Int?)])
     func fullBackupsToKeep(_ backups: String, _ count: Int?) throws {
         let entries = try backups.split(separator: " ").map { word in
             let time = try #require(Int(word.filter(\.isNumber))) * 86400
             return #"{"type": "\#(word.first == "f" ? "full" : "diff")", "error": \#(word.last == "!"), "#
-                + #""label": "", "database": {"id": 1}, "info": {"size": 0, "repository": {"delta": 0}}, "#
+                + #""label": "\#(word)", "database": {"id": 1}, "#
+                + #""info": {"size": 0, "repository": {"delta": 0}}, "#
                 + #""timestamp": {"start": \#(time), "stop": \#(time)}}"#
         }
         let rest = #""status": {"code": 0, "message": "ok"}, "db": [], "archive": []"#
         let retention = try Retention(
-            parsing: #"[{\#(rest),"backup": [\#(entries.joined(separator: ","))]}]"#)
+            parsing: #"[{\#(rest),"backup": [\#(entries.joined(separator: ","))]}]"#,
+            broken: backups.split(separator: " ").filter { $0.last == "?" }.map(String.init))
         #expect(retention.fullBackupsToKeep(days: 14, at: 100 * 86400) == count)
     }
 

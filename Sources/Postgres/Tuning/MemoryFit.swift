@@ -1,0 +1,61 @@
+internal import Config
+internal import Platform
+
+/// Fits the memory settings of data that comes from another machine to this one.
+package struct MemoryFit {
+    let instance: PostgresInstance
+
+    package init(_ instance: PostgresInstance) { self.instance = instance }
+
+    /// Whoever set the first for a larger machine has sized the others for that too.
+    private static let sized = ["shared_buffers", "effective_cache_size", "work_mem", "maintenance_work_mem"]
+
+    /// - Returns: sentences for the operator.
+    package func run() throws -> [String] {
+        let machine = try MachineSize(of: instance)
+        try TuningFile(instance: instance).refit(to: machine)
+        var notes: [String] = []
+        let (asked, most) = (try bufferMegabytes(), machine.memoryMegabytes / 4 * 3)
+        if asked > most {
+            try leaveOut(Self.sized)
+            // An included file may set it too.
+            if try bufferMegabytes() > most {
+                try override("shared_buffers", "\(machine.memoryMegabytes / 4)MB")
+            }
+            notes.append(
+                "shared_buffers = \(asked)MB does not fit into this machine's \(machine.memoryMegabytes) MB, "
+                    + "so the origin's \(Self.sized.joined(separator: ", ")) are not taken over")
+        }
+        if try value(of: "huge_pages") == "on", let pages = DryStart.hugeMegabytes,
+            try pages <= bufferMegabytes()
+        {
+            try leaveOut(["huge_pages"])
+            try override("huge_pages", "try")
+            notes.append("huge_pages is try, since this machine has too few")
+        }
+        return notes
+    }
+
+    /// Postgres prints blocks of 8 kB.
+    private func bufferMegabytes() throws -> Int { (Int(try value(of: "shared_buffers")) ?? 0) / 128 }
+
+    private func value(of name: String) throws -> String {
+        let place = ["-D", instance.dataDirectory, "-c", "data_directory=\(instance.dataDirectory)"]
+        return try instance.run("postgres", place + ["-C", name], timeout: .seconds(30)).filter {
+            !$0.isWhitespace
+        }
+    }
+
+    private func leaveOut(_ names: [String]) throws {
+        for path in ["postgresql.conf", "postgresql.auto.conf"].map(instance.data).filter(Files.exists) {
+            try Files.replaceDurably(
+                path, SettingLine.text(of: try SettingLine.all(in: path).commentingOut(Set(names))))
+        }
+    }
+
+    private func override(_ name: String, _ value: String) throws {
+        let path = instance.data("postgresql.conf")
+        try Files.replaceDurably(
+            path, SettingLine.text(of: try SettingLine.all(in: path) + [SettingLine(name, value)]))
+    }
+}
