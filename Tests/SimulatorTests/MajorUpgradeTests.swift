@@ -44,6 +44,19 @@ import Testing
         #expect(cluster.violation == nil, "\(cluster.traceTail)")
     }
 
+    @Test(arguments: ["xxy", "xyx", "yxx"]) func theReserveLeavesAStandbyInAnotherZone(_ layout: String)
+        throws
+    {
+        let zones = Dictionary(
+            uniqueKeysWithValues: zip(["a", "b", "c"] as [MemberID], layout.map(String.init)))
+        let cluster = Cluster(3, lease: .seconds(2)) { ($0.synchronousMode, $0.zones) = (.off, zones) }
+        expectWhole(cluster, within: .seconds(60))
+        cluster.run(for: .seconds(10))
+        try switched(cluster)
+        let reserve = try #require(cluster.document?.upgrade?.reserve)
+        #expect(Set(zones.filter { $0.key != reserve }.values).count == 2)
+    }
+
     @Test(arguments: [1, 2, 3, 5]) func noMemberIsClonedAndNoWriteIsLost(members: Int) throws {
         let cluster = whole(members)
         let (clones, primary, term) = (cluster.clones, cluster.primary, cluster.highestTerm)

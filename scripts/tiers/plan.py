@@ -419,7 +419,11 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             *(
                 on_major(
                     major,
-                    Stage("standby cluster", tests=("/secondSite",), after=ALL_BUILT),
+                    Stage(
+                        "standby cluster",
+                        tests=("/secondSite", "/slotAtTheSource"),
+                        after=ALL_BUILT,
+                    ),
                 )
                 for major in (14, 18)
             ),

@@ -83,6 +83,8 @@ extension CommandTable {
                 command with 1. Then clients are held, the primary runs pg_upgrade --link, and the standbys
                 link their own files. If anything fails before that is done, the old version goes on.
 
+                A standby cluster clones its source again, once that has been upgraded.
+
                 One standby keeps the old data until `matriarch upgrade finish`, if the cluster has two that
                 could take over. The command asks before it holds clients. Ending it after that does not
                 end the upgrade; `matriarch upgrade cancel` does.

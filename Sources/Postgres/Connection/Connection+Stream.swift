@@ -32,9 +32,12 @@ extension Connection {
     /// Asks a walsender for the WAL at this position, and waits for the first of it. Drop the session then.
     ///
     /// - Throws: the server's refusal.
-    func tryStreaming(from position: Position, until deadline: Deadline) throws(PostgresError) {
+    func tryStreaming(from position: Position, slot: String? = nil, until deadline: Deadline)
+        throws(PostgresError)
+    {
         let doing = "streaming from \(position)"
-        guard PQsendQuery(connection, "START_REPLICATION \(position.lsn) TIMELINE \(position.timeline)") == 1,
+        let start = "START_REPLICATION " + (slot.map { "SLOT \($0) " } ?? "")
+        guard PQsendQuery(connection, start + "\(position.lsn) TIMELINE \(position.timeline)") == 1,
             PQflush(connection) == 0
         else { throw broken(.lost, doing) }
         var isCopying = false

@@ -13,6 +13,8 @@ package struct PostgresVersion {
         static let unloggedSequences = Feature(since: 15)
         /// `pg_basebackup` has `--target`.
         static let backupTargets = Feature(since: 15)
+        /// The replication command `READ_REPLICATION_SLOT` exists.
+        static let readReplicationSlot = Feature(since: 15)
         /// The setting `transaction_timeout` exists.
         static let transactionTimeout = Feature(since: 17)
         /// Event triggers can fire at login, and the setting `event_triggers` turns all of them off.
@@ -25,6 +27,8 @@ package struct PostgresVersion {
         static let checksumsByDefault = Feature(since: 18)
         /// `pg_upgrade` to this version keeps most of the planner's statistics.
         static let upgradeKeepsStatistics = Feature(since: 18)
+        /// A physical slot that was invalidated can't be used again.
+        static let invalidSlotsStayInvalid = Feature(since: 18)
         /// Logical slots need only `wal_level = replica`.
         static let logicalDecodingOnDemand = Feature(since: 19)
         /// The lock table holds half as many locks for a `max_locks_per_transaction`, whose default is 128.

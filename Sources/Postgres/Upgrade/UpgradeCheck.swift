@@ -48,6 +48,17 @@ public struct UpgradeCheck: Sendable {
 
     public func removeLeftovers() throws { try place.remove() }
 
+    /// A member of a standby cluster only needs the programs.
+    public func runForClone(to major: Int, programs directory: String?) -> UpgradeReport {
+        let programs = PostgresPrograms(major: major, directory: directory)
+        do {
+            _ = try instance.find(programs, needing: ["postgres", "pg_basebackup", "pg_controldata"])
+        } catch {
+            return UpgradeReport(findings: [Finding(.alarm, "upgrade", "\(error)")])
+        }
+        return UpgradeReport()
+    }
+
     /// This call waits and must not run on the control thread.
     ///
     /// - Parameters:

@@ -57,7 +57,7 @@ extension Node {
         if rollback.isRolledBack { return "it was restored to an older state" }
         if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
-        if postgres.report?.isTorn == true, !mustInstall {
+        if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {
             return Reason(.temporary, "a rewind of its data was interrupted")
         }
         if isStopping { return "it is being stopped" }
@@ -66,10 +66,7 @@ extension Node {
         if let unwrittenReason, !isLeader { return "\(unwrittenReason)" }
         if let failedPromotion { return "\(failedPromotion)" }
         if document.systemIdentifier == nil { return nil }
-        // The leader of a standby cluster can clone the source, but one that has the data goes first.
-        if document.followsSource, store.data.state != .valid, foreignSystem == nil, nextHead == nil {
-            return nil
-        }
+        if mayCloneAsLeader { return nil }
         if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return "\(foreign)" }
@@ -79,6 +76,12 @@ extension Node {
             return "its WAL is on a timeline abandoned by `matriarch quorum force`"
         }
         return nil
+    }
+
+    /// The leader of a standby cluster can clone the source, but one that has the data goes first.
+    private var mayCloneAsLeader: Bool {
+        electoralDocument?.followsSource == true && (store.data.state != .valid || holdsOtherSystem)
+            && foreignSystem == nil && nextHead == nil
     }
 
     /// The document that says which members may stand for election. A new generation's document counts before

@@ -165,6 +165,9 @@ extension Node {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
         }
         if record.kind == .witness { return .refused("\(member) is a \(record.kindName): it holds no data") }
+        if member == me, let other = leadership?.source.last?.view.server.flatMap(otherSystem) {
+            return .refused("the source does not have this cluster's data: \(other)")
+        }
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }

@@ -117,10 +117,8 @@ extension Node {
             + "back, or remove those that are gone for good (`matriarch member remove \(first)`)"
     }
 
-    /// Refuses mixed agent versions, because another version might not know the settings and drop them when
-    /// it leads. Also refuses a lease that is too short for the round trip to the voters.
-    private func refusal(of change: SettingsChange) -> String? {
-        if change.onlyTakesBack { return nil }
+    /// Names a member whose agent is of another version.
+    var mixedVersions: String? {
         for member in document?.servers.map(\.id) ?? [] {
             let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
             guard version == settings.agentVersion else {
@@ -128,6 +126,14 @@ extension Node {
                     + "all members to one version"
             }
         }
+        return nil
+    }
+
+    /// Refuses mixed agent versions, because another version might not know the settings and drop them when
+    /// it leads. Also refuses a lease that is too short for the round trip to the voters.
+    private func refusal(of change: SettingsChange) -> String? {
+        if change.onlyTakesBack { return nil }
+        if let mixedVersions { return mixedVersions }
         guard let milliseconds = change.leaseMilliseconds else { return nil }
         let wanted = Timings(lease: .milliseconds(milliseconds))
         let voters = document?.voters.all.filter { $0 != me } ?? []

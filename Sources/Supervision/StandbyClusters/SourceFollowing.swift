@@ -14,8 +14,9 @@ extension Rule {
         action: { node in
             guard let document = node.document else { return .wait(nil) }
             let hosts = document.source?.login.hosts.compactMap(document.upstream(at:)) ?? []
-            return .order(
-                .surveySource(SourceSurvey(hosts: hosts, systemIdentifier: document.systemIdentifier)))
+            var survey = SourceSurvey(hosts: hosts, systemIdentifier: document.systemIdentifier)
+            survey.hostsWithoutSlot = node.leadership?.source.last?.view.hostsWithoutSlot ?? []
+            return .order(.surveySource(survey))
         })
 
     static let recordSource = Rule(
@@ -62,6 +63,7 @@ extension Node {
         document?.voters.all.first { id in
             guard id != me, isReachable(id), let theirs = report(of: id)?.report else { return false }
             return theirs.dataState == .valid && theirs.unfit == nil && theirs.state != .failed
+                && [nil, document?.systemIdentifier].contains(theirs.systemIdentifier)
                 && !failover.wasTransferred(to: id, within: raft.timings.lease * 10, at: now)
         }
     }
@@ -101,6 +103,7 @@ extension Node {
             document.primary?.member = me
             return (document, "\(me) follows the source for the cluster")
         }
+        if let raised = raisingLimits(in: document) { return raised }
         guard let look = leadership?.source.last?.view, let server = newestHistory(in: look),
             server.position.timeline > document.primary?.timeline ?? 0, objection(to: server) == nil,
             document.systemIdentifier != nil || look.failure ?? look.mismatch == nil
@@ -112,10 +115,22 @@ extension Node {
         return (document, "the source is on timeline \(timeline)")
     }
 
+    /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.
+    private func raisingLimits(in document: ClusterDocument) -> (document: ClusterDocument, text: String)? {
+        var change = SettingsChange()
+        change.set = (leadership?.source.last?.view.raisedLimits ?? []).filter { limit in
+            let shared = document.postgresSettings.first { $0.name == limit.name }
+            return shared.flatMap { Int($0.value) } ?? 0 < Int(limit.value) ?? 0
+        }
+        guard !change.set.isEmpty else { return nil }
+        let limits = change.set.map { "\($0.name) = \($0.value)" }.joined(separator: ", ")
+        return (document.changing(change, by: settings), "\(limits) is taken from the source")
+    }
+
     /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
     private func newestHistory(in look: SourceView) -> SourceView.Server? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
-            store.data.state == .valid,
+            store.data.state == .valid, !holdsOtherSystem,
             let system = document?.systemIdentifier, let host = document?.source?.login.hosts.first
         else { return look.server }
         var server = SourceView.Server(host: host, systemIdentifier: system, position: own, isPrimary: false)
@@ -125,11 +140,9 @@ extension Node {
 
     /// Why the cluster's data can't go on from this server.
     private func objection(to server: SourceView.Server) -> String? {
-        guard let document, let system = document.systemIdentifier, let timeline = document.primary?.timeline
+        guard let document, document.systemIdentifier != nil, let timeline = document.primary?.timeline
         else { return nil }
-        guard server.systemIdentifier == system else {
-            return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
-        }
+        if let other = otherSystem(at: server) { return other }
         if server.position.timeline < timeline {
             return "it is on timeline \(server.position.timeline), and was on \(timeline) before"
         }

@@ -110,6 +110,7 @@ extension Command {
     /// Whether a standby cluster refuses it.
     var needsPrimary: Bool {
         switch self {
+        case .upgrade(.begin): false
         case .switchover, .callOff, .forceFailover, .backup, .schedule, .release, .upgrade,
             .secure(.operatorPassword), .secure(.replicationPassword):
             true

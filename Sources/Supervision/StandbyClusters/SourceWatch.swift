@@ -35,6 +35,7 @@ struct SourceWatch: Sendable {
             return
         }
         followed = server
+        followed?.host = look.view.feeder ?? server.host
     }
 
     /// A view that was taken after an earlier call asked for it; nil while that is under way.

@@ -70,6 +70,8 @@ public struct SourceSurvey: Hashable, Codable, Sendable {
     public var hosts: [Upstream]
     /// Nil before the first look has found it.
     public var systemIdentifier: UInt64?
+    /// As the last look has found them.
+    public var hostsWithoutSlot: [SourceLogin.Host] = []
 }
 
 /// What a `SourceSurvey` has found.
@@ -81,6 +83,8 @@ public struct SourceView: Hashable, Codable, Sendable {
         public var isPrimary: Bool
         /// The history of its timeline, oldest first.
         public var forks: [TimelineFork] = []
+        /// Set when it runs a later major version than this member.
+        public var upgrade: ClosedRange<Int>?
 
         public init(host: SourceLogin.Host, systemIdentifier: UInt64, position: Position, isPrimary: Bool) {
             (self.host, self.systemIdentifier) = (host, systemIdentifier)
@@ -103,6 +107,12 @@ public struct SourceView: Hashable, Codable, Sendable {
     public var port = Port()
     /// The primary among the hosts, or else the standby with the most WAL.
     public var server: Server?
+    /// A standby to stream from, since `server` has removed WAL that this member needs.
+    public var feeder: SourceLogin.Host?
+    /// The hosts that are known not to have this cluster's slot.
+    public var hostsWithoutSlot: [SourceLogin.Host] = []
+    /// The limits that the source's WAL requires, where this member's files have less.
+    public var raisedLimits: [PostgresSetting] = []
     /// The errors of the hosts that may run Postgres, for all that is known.
     public var doubts: [String] = []
     /// The first of the doubts that comes from no server that is starting or stopping.

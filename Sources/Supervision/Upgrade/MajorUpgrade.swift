@@ -130,6 +130,19 @@ extension ClusterDocument {
         return next
     }
 
+    /// Makes the data of its upgraded source a standby cluster's. No member holds any of it yet.
+    func following(_ upgrade: MajorUpgrade, of source: SourceView.Server) -> ClusterDocument {
+        var next = self
+        next.upgrade = upgrade
+        next = next.advancingUpgrade(to: .finished) {
+            ($0.newSystem, $0.isTended) = (source.systemIdentifier, true)
+        }
+        next.beginHistory(on: source.position.timeline, after: source.forks, by: upgrade.member, 0)
+        next.primary = PrimaryRecord(member: upgrade.member, epoch: 0, timeline: source.position.timeline)
+        next.changeSystem(to: source.systemIdentifier, heldBy: durability.current.members)
+        return next
+    }
+
     private mutating func changeSystem(to system: UInt64?, heldBy holders: [MemberID]) {
         systemIdentifier = system
         (durability.current, durability.next) = (Durability.SyncSet(holders), nil)

@@ -15,6 +15,7 @@ extension Node {
         switch request {
         case .begin(let major, let programs, let dryRun):
             let programs = PostgresPrograms(major: major, directory: programs)
+            if view.followsSource { return judgeFollowingUpgrade(to: programs, dryRun: dryRun, document) }
             return judgeBeginning(with: programs, dryRun: dryRun, document)
         case .finish(let dryRun): return judgeFinish(dryRun: dryRun, document)
         case .rollBack(let dryRun): return judgeRollback(dryRun: dryRun, document)
@@ -65,19 +66,33 @@ extension Node {
         return heard.dataState == .valid && heard.streaming && heard.isReplayHeld != true
     }
 
-    /// The reserve must be able to take over alone, and another standby must stay for failovers.
+    /// The reserve must be able to take over alone, and another standby must stay for failovers: if possible
+    /// one outside the primary's zone.
     private func reserve(among awaited: [Member], _ document: ClusterDocument) -> MemberID? {
         let able = awaited.filter { !$0.neverLeads && $0.region == document.primaryRegion }
         guard able.count >= 2 else { return nil }
-        func cost(_ member: Member) -> (Int, Int) { (document.countsOn(member.id) ? 1 : 0, member.priority) }
+        func cost(_ member: Member) -> (Int, Int, Int) {
+            (
+                isLastOutsideZone(member.id, among: able) ? 1 : 0, document.countsOn(member.id) ? 1 : 0,
+                member.priority
+            )
+        }
         return able.filter { document.voters.contains($0.id) }.reversed().min { cost($0) < cost($1) }?.id
+    }
+
+    private func isLastOutsideZone(_ member: MemberID, among standbys: [Member]) -> Bool {
+        guard let mine = myRecord else { return false }
+        return standbys.filter { !$0.sharesZone(with: mine) }.map(\.id) == [member]
     }
 
     private func plan(of upgrade: MajorUpgrade, _ document: ClusterDocument) -> [String] {
         let standbys = document.members.filter { $0.kind == .data && $0.id != me }.map { member in
             if member.id == upgrade.reserve {
+                let able = upgrade.awaited.compactMap(document.member).filter { !$0.neverLeads }
+                let risk = ". Until then no standby outside the zone of \(me) can take over"
                 return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), stopped, until "
                     + "`matriarch upgrade finish`; `matriarch upgrade rollback` goes back to it"
+                    + (isLastOutsideZone(member.id, among: able) ? risk : "")
             }
             return upgrade.awaited.contains(member.id)
                 ? "\(member.id) links its own files, and follows"

@@ -52,7 +52,10 @@ extension Rule {
 
     static let leaveToOwnSystem = Rule(
         name: "leave-to-own-system", why: "A member with data of another version passes the leadership on.",
-        applies: { $0.holdsOtherSystem && $0.isLeader && !$0.isReserve && !$0.isAlone },
+        applies: { node in
+            node.holdsOtherSystem && node.isLeader && !node.isReserve && !node.isAlone
+                && (!node.view.followsSource || node.nextHead != nil)
+        },
         action: { node in
             guard node.armedEpoch == nil else { return .disarm }
             let reserve = node.view.upgrade?.phase == .rolledBack ? node.view.upgrade?.reserve : nil
@@ -68,7 +71,10 @@ extension Rule {
 
     static let cloneOtherSystem = Rule(
         name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",
-        applies: { $0.holdsOtherSystem && !$0.isReserve },
+        // The leader of a standby cluster must first get to its look at the source.
+        applies: {
+            $0.holdsOtherSystem && !$0.isReserve && (!$0.followsSourceAsLeader || $0.isSourceReachable)
+        },
         action: { node in
             let reason = node.upgradeRefusal ?? ""
             if node.isReplayPaused {
@@ -105,6 +111,7 @@ extension Node {
     /// A standby that the switch did not wait for relinks after it, while the primary keeps what it packed.
     fileprivate var mayRelink: Bool {
         guard isRelinkWanted, let upgrade = view.upgrade, upgrade.member != me, upgrading.failure == nil,
+            upgrade.former != nil || !upgrade.isInForce,
             upgradeStage?.system == nil, isKnownStandby, let report = postgres.report, !report.isTorn,
             report.systemIdentifier == upgrade.former?.system ?? document?.systemIdentifier
         else { return false }

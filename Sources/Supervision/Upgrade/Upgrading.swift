@@ -130,11 +130,12 @@ extension Node {
             peers.forgetPositions()
             (archiving, slots, rejoin) = (Archiving(), Slots(now: now), Rejoin())
             leadership?.promotion = Promotion(term: raft.term, startedAt: now)
+            leadership?.source = SourceWatch()
             switchover.forgetFinal()
             upgrading.systemChanged()
         }
         peers.admitPositions(of: system)
-        guard upgrading.committed(upgrade, at: now), isLeader else { return }
+        guard upgrading.committed(upgrade, at: now), isLeader, !view.followsSource else { return }
         let isBad = upgrade.phase == .abandoned || upgrade.phase == .switched && upgrade.failure != nil
         let level: EventRecord.Level = isBad && upgrade.failure != Node.cancellation ? .alarm : .notice
         record(isBad ? .upgradeFails : .upgrade, level, upgrade.summary)

@@ -41,9 +41,19 @@ struct UpgradeCommand: Subcommand {
         return carryOut(arguments, beside: findings) { status in
             guard let upgrade = status.upgrade, upgrade.id != before else { return .lost }
             if upgrade.phase.isUndecided { return .working }
+            if status.source != nil { return Self.progressOfClones(in: status, to: upgrade.to) }
             guard status.writable else { return .opening }
             return upgrade.phase == .abandoned ? .failed(upgrade.summary) : .done
         }
+    }
+
+    private static func progressOfClones(in status: StatusReport, to major: Int) -> Progress {
+        let left = status.members.filter { line in
+            line.reachable && line.role != .witness && line.role != .proxy
+                && !(line.serving && line.state == .started && line.version?.hasPrefix("\(major)") == true)
+        }
+        if left.isEmpty { return .done }
+        return left.contains { $0.state == .cloning || $0.state == .joining } ? .working : .opening
     }
 
     func cancel() -> ExitCode {
@@ -147,7 +157,8 @@ struct UpgradeCommand: Subcommand {
             case .opening: reason = status.reason ?? "the members are starting"
             case .working:
                 wait.progress()
-                let summary = status.upgrade?.summary ?? told
+                let clones = "the members are being cloned; `matriarch status` shows how far they are"
+                let summary = status.source == nil ? status.upgrade?.summary ?? told : clones
                 if summary != told { conversation.tell(summary) }
                 told = summary
             }

@@ -40,7 +40,7 @@ final class ControlHandler: ControlServerDelegate {
 
     /// The commands that would wait for a primary before they reach the leader.
     private static let needingPrimary: Set<CommandID> = [
-        .failover, .regionMove, .accountRequest, .passwordRotate, .backupConfigure, .upgrade,
+        .failover, .regionMove, .accountRequest, .passwordRotate, .backupConfigure,
     ]
 
     func control(

@@ -56,7 +56,8 @@ final class UpgradeHandler: PeerService {
             return call.submit(.upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
         if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
-        guard let primary = node.openPrimary else {
+        // Nothing is rehearsed in a standby cluster.
+        guard let primary = node.document?.followsSource == true ? node.me : node.openPrimary else {
             return call.fail(.tryAgain, "the cluster has no primary now: see `matriarch status`")
         }
         let request = Request(ticket: SecureRandom.key(), major: major, programs: programs, primary: primary)
@@ -106,8 +107,11 @@ final class UpgradeHandler: PeerService {
         let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == node.me)
         let check = UpgradeCheck(
             instance, hasBackups: node.document?.backup != nil, diskLimit: node.document?.diskReadOnlyAt)
+        let isCloned = node.document?.followsSource == true
         BackgroundJob("upgrade", on: loop).run(limit: limit) {
-            check.run(to: request.major, programs: request.programs, rehearses: rehearses)
+            isCloned
+                ? check.runForClone(to: request.major, programs: request.programs)
+                : check.run(to: request.major, programs: request.programs, rehearses: rehearses)
         } then: { [self] result in
             let report = result.get { UpgradeReport(findings: [Finding(.alarm, "upgrade", "\($0)")]) }
             results = results.suffix(7) + [(request, report)]

@@ -23,10 +23,10 @@ extension RealPostgres {
 
             try patroni.switchOver(from: primary)
             primary = try patroni.untilWhole()
-            try untilReplayed(from: patroni.endpoints[primary], on: cluster.nodes)
+            try cluster.untilReplayed(from: patroni.endpoints[primary])
             try leader.losePower()
             try cluster.untilFollowing(cluster.others(than: leader))
-            try untilReplayed(from: patroni.endpoints[primary], on: cluster.others(than: leader))
+            try cluster.untilReplayed(from: patroni.endpoints[primary], on: cluster.others(than: leader))
             try leader.returnPower()
             try cluster.untilFollowing()
             try leader.order("restart", "--rolling", within: .seconds(180))
@@ -65,7 +65,7 @@ extension RealPostgres {
             let lost = try source.primary()
             try lost.losePower()
             try source.until(.primary(isNot: lost.name), within: Arena.timeout)
-            try untilReplayed(from: try source.primary().entrance, on: cluster.nodes)
+            try cluster.untilReplayed(from: try source.primary().entrance)
             if isLost {
                 try source.others(than: lost).losePower()
                 try expectRefusal(on: leader, "may be missing")
@@ -136,18 +136,6 @@ extension RealPostgres {
             try node.order("reinit", node.name)
             try cluster.untilFollowing()
             try cluster.destroy()
-        }
-
-        private func untilReplayed(from source: Endpoint, on nodes: [ClusterNode]) throws {
-            let table = "mark_\(UInt32.random(in: 0 ... .max))"
-            try Session(source, within: .seconds(30)).run("create table \(table) ()", within: Arena.timeout)
-            for node in nodes {
-                let question = "select count(*) from \(table)"
-                let arrived = waitUntil("\(node.name) has \(table)", within: Arena.timeout) {
-                    (try? node.value(question)) == "0"
-                }
-                try #require(arrived, "\(nodes.map { $0.logTail(25) }.joined(separator: "\n\n"))")
-            }
         }
 
         private func expectReadsOnly(_ cluster: Cluster, leader: ClusterNode) throws {

@@ -19,7 +19,9 @@ struct SurveySource {
         view.own = local?.position
         view.ownForks =
             view.own.flatMap { context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
-        let best = askHosts(&view)
+        view.hostsWithoutSlot = plan.hostsWithoutSlot
+        let answers = askHosts(&view)
+        let best = answers.last
         let primary = best.flatMap { $0.server.isPrimary ? $0.server.host : nil }
         if primary == nil, let found = try shutdown() {
             (view.shutdown, view.shutdownTime) = (found.end, found.time)
@@ -27,12 +29,16 @@ struct SurveySource {
         view.port = watch.report(primary: primary)
         if local != nil {
             view.mismatch = try Self.mismatch(by: try context.statusQuery.connected(until: deadline))
+            view.raisedLimits = try raisedLimits()
         }
         guard let (upstream, session, server) = best else { return view }
         view.server = server
-        guard server.systemIdentifier == plan.systemIdentifier ?? server.systemIdentifier else { return view }
         view.server?.forks = try forks(of: server.position.timeline, session)
         let ours = try DataDirectory.binaryVersion(instance)
+        if let own = Int(ours), own < session.version.major {
+            view.server?.upgrade = own...session.version.major
+        }
+        guard server.systemIdentifier == plan.systemIdentifier ?? server.systemIdentifier else { return view }
         guard String(session.version.major) == ours else {
             view.failure =
                 "it runs PostgreSQL \(session.version.major), and the programs in \(instance.binDirectory) "
@@ -40,18 +46,40 @@ struct SurveySource {
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
-        guard local?.streaming != true, plan.systemIdentifier != nil else { return view }
-        do throws(PostgresError) {
-            try makeSlot(upstream.slot, session)
-            if let local, let own = local.position, local.gate == .open, !local.hasBacklog {
-                try session.tryStreaming(from: own, until: .after(.milliseconds(500)))
-            }
-        } catch { view.failure = "\(error)" }
+        guard let system = plan.systemIdentifier else { return view }
+        let others = answers.dropLast().filter {
+            $0.server.systemIdentifier == system && !$0.server.isPrimary
+        }
+        SourceSlot(
+            instance: instance, local: local, best: (upstream, session, server), others: others.reversed()
+        )
+        .tend(&view)
         return view
     }
 
-    /// Of two primaries the one on the later timeline counts, and any of this system before another.
-    private func askHosts(_ view: inout SourceView) -> Answer? {
+    /// The limits that this standby was started with for its WAL, and that its files lack.
+    private func raisedLimits() throws -> [PostgresSetting] {
+        let names = StartSettings.defaultSizes(of: instance.version).keys.filter {
+            $0 != "max_replication_slots"
+        }.sorted()
+        let question = "select " + names.map { "current_setting('\($0)')" }.joined(separator: ", ")
+        let running =
+            try context.statusQuery.connected(until: deadline).query(question, until: deadline).first ?? []
+        let raised = try zip(names, running).compactMap { name, value -> (name: String, filed: Int)? in
+            let least = name == "max_wal_senders" ? ManagedSettings.walSenders : 0
+            let filed = max(least, try StartSettings(context: context).ownSize(name))
+            return value.flatMap { Int($0) } ?? 0 > filed ? (name, filed) : nil
+        }
+        if raised.isEmpty { return [] }
+        let required = try ControlData.read(instance).required
+        return raised.compactMap { name, filed in
+            required[name].flatMap { $0 > filed ? PostgresSetting(name, String($0)) : nil }
+        }
+    }
+
+    /// The best comes last: of two primaries the one on the later timeline, and any of this system before
+    /// another.
+    private func askHosts(_ view: inout SourceView) -> [Answer] {
         var answers: [Answer] = []
         for upstream in plan.hosts {
             do {
@@ -70,7 +98,7 @@ struct SurveySource {
             let isOurs = server.systemIdentifier == plan.systemIdentifier
             return (isOurs ? 1 : 0, server.isPrimary ? 1 : 0, server.position.timeline, server.position.lsn)
         }
-        return answers.max { rank($0.server) < rank($1.server) }
+        return answers.reversed().sorted { rank($0.server) < rank($1.server) }
     }
 
     /// A server that stops breaks connections off, which says nothing yet. So it is asked again.
@@ -112,15 +140,6 @@ struct SurveySource {
             // A server that was restored from a backup may lack the file.
             guard error.state?.code == "58P01" else { throw error }
             return []
-        }
-    }
-
-    /// The source's manager may have dropped the slot, and a new primary there lacks it.
-    private func makeSlot(_ name: String, _ session: Connection) throws(PostgresError) {
-        do {
-            _ = try session.command("CREATE_REPLICATION_SLOT \(name) PHYSICAL RESERVE_WAL", until: deadline)
-        } catch {
-            guard error.state?.code == "42710" else { throw error }
         }
     }
 

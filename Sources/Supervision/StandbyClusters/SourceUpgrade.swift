@@ -1,0 +1,57 @@
+import Consensus
+
+// A major upgrade gives the source new data, which a standby cluster can only clone
+// (protocol: Standby clusters).
+
+extension Node {
+    /// Why this server can be neither followed nor cloned; nil if it has the cluster's data.
+    func otherSystem(at server: SourceView.Server) -> String? {
+        guard let system = document?.systemIdentifier, server.systemIdentifier != system else { return nil }
+        guard let major = server.upgrade?.upperBound else {
+            return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
+        }
+        return "it runs PostgreSQL \(major) with another system identifier, as after a major upgrade. "
+            + "`matriarch upgrade --to \(major)` clones it again"
+    }
+
+    mutating func judgeFollowingUpgrade(
+        to programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
+    )
+        -> CommandAnswer
+    {
+        if let reason = changesBlocked(document) { return .tryAgain(reason) }
+        if let refusal = refusalToEndPause(of: document.members.map(\.id)) { return refusal }
+        if let reason = mixedVersions { return .refused(reason) }
+        guard let look = leadership?.source.last?.view else {
+            return .tryAgain("the source has not answered yet")
+        }
+        guard let server = look.server, server.isPrimary, let majors = server.upgrade,
+            let system = document.systemIdentifier, server.systemIdentifier != system
+        else {
+            return .refused(
+                "a standby cluster has the version of its source: upgrade the source first, or run "
+                    + "`matriarch cluster promote`")
+        }
+        guard majors.upperBound == programs.major else {
+            return .refused("the source runs PostgreSQL \(majors.upperBound): --to must name that")
+        }
+        let lines = [
+            "all members stop PostgreSQL \(majors.lowerBound). The leader clones \(server.host), "
+                + "and the others clone the leader",
+            "until then the cluster serves no reads, and can't be promoted",
+            "each member keeps its old data in <data_directory>.previous until its new copy streams",
+        ]
+        if dryRun { return CommandAnswer(verdict: .accepted, lines: lines, target: me) }
+        let known = document.upgrade?.systems ?? []
+        let upgrade = MajorUpgrade(
+            id: MajorUpgrade.id(after: Version(term: raft.term, index: raft.hard.acceptedVersion.index)),
+            from: majors.lowerBound, to: programs.major, programs: programs.directory, member: me,
+            term: raft.term,
+            awaited: [], systems: known.contains(system) ? known : known + [system])
+        record(
+            .upgrade, .notice,
+            "the source is cloned again for PostgreSQL \(programs.major) (asked by command)")
+        drive(.propose(document.following(upgrade, of: server)))
+        return CommandAnswer(verdict: .accepted, lines: lines, target: me)
+    }
+}
