@@ -33,12 +33,15 @@ extension OperationContext {
         case .stop(var bound, let draining, let dispensable, let successor, let isPatient):
             let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
+            // A shutdown that is cut short would lose what a new session commits after the flush.
+            let isCutShort = successor != nil
+            if draining > .zero, isCutShort { Drain(context: self).awaitLogins(within: draining / 5) }
             if draining > .zero || successor != nil {
                 bound = max(bound, Drain(context: self).flush(to: successor))
             }
             found.drainTime = began.elapsed
             found.slots = try SlotPositions(context: self).keepingSlotPositions {
-                if draining > .zero { Drain(context: self).awaitLogins(within: draining / 5) }
+                if draining > .zero, !isCutShort { Drain(context: self).awaitLogins(within: draining / 5) }
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable, isPatient: isPatient)
             }
         case .freeze: try Freeze().run(in: self)

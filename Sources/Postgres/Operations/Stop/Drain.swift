@@ -60,7 +60,7 @@ struct Drain {
     }
 
     /// No view shows a login, and a shutdown would break it off without an error. A proxy may have passed one
-    /// on just before it heard of the hold, so this comes last.
+    /// on just before it heard of the hold, so this comes as late as it can.
     func awaitLogins(within limit: Duration) {
         guard let postmaster = Postmaster.find(context.instance) else { return }
         let end = Deadline.after(limit)
