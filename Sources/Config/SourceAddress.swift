@@ -16,6 +16,13 @@ public struct SourceAddress: Hashable, Sendable {
     private static let ignored = ["connect_timeout", "target_session_attrs", "replication"]
     private static let mostHosts = 9
 
+    /// What is wrong with a text, to follow its name in a message.
+    public struct Problem: Error, CustomStringConvertible { public let description: String }
+
+    public static func read(_ text: String) throws(Problem) -> SourceAddress {
+        do { return try SourceAddress(text) } catch { throw Problem(description: error.problem) }
+    }
+
     init(_ text: String) throws(Refusal) {
         guard text.utf8.count <= 2000, var values = Conninfo(text)?.values else {
             throw .bad("is not a connection string of at most 2000 bytes, such as 'host=db1 user=replicator'")

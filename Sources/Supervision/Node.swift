@@ -186,7 +186,7 @@ public struct Node: Sendable {
 
     /// Repeats what has not been answered.
     private mutating func beat() {
-        let isOpening = leadership != nil && leadership?.primary.openedAt == nil && !view.followsSource
+        let isOpening = leadership != nil && leadership?.primary.openedAt == nil && !view.refusesWrites
         let isBusy =
             isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
@@ -272,6 +272,7 @@ public struct Node: Sendable {
             if let former { noteLostBranches(of: former) }
             if former?.document.generation != document?.generation { archiving.generationChanged() }
             followUpgrade(after: former?.document)
+            followDemotion(after: former?.document)
         }
         reviewBinding()
         for effect in ordered { carryOut(effect) }

@@ -23,6 +23,8 @@ extension Rule {
         abandonUpgrade, prepareUpgrade, holdClients, stopForUpgrade, beginConversion, convert, switchVersion,
         rollBackVersion, undoUpgrade, tidyUpgrade, relink, awaitUpgrade, stopOtherSystem, install,
         leaveToOwnSystem, keepReserve, cloneOtherSystem,
+        // A demoted cluster stops its primary, and waits for the promotion of its source.
+        stopForDemotion, beginFollowing, askSource, awaitSource, demotionCheckpoint,
         // The leader of a standby cluster keeps up with the source.
         passSourceOn, recordSource, surveySource, configureHead,
         // Bootstrap, and data that does not belong to the cluster.

@@ -81,6 +81,7 @@ enum CommandLineProgram {
         case .memberPromoteVoter: MemberChangeCommand(conversation: conversation).promoteVoter()
         case .memberDemoteVoter: MemberChangeCommand(conversation: conversation).demoteVoter()
         case .memberPreview, .accountRequest: preconditionFailure("the parser knows no such command")
+        case .clusterDemote: DemoteCommand(conversation: conversation).run()
         case .clusterPromote: PromoteCommand(conversation: conversation).run()
         case .reinit: ReinitCommand(conversation: conversation).run()
         case .restart: RestartCommand(conversation: conversation).run()

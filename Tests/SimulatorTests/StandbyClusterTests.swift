@@ -296,6 +296,31 @@ import Testing
         #expect(Self.members.allSatisfy(cluster.hasAllOfSource))
     }
 
+    @Test(.tags(.longSweep, .sites), arguments: Loss.allCases, [0, 30, 300, 1500, 4000])
+    func followingAnUpgradedSourceSurvivesALoss(_ loss: Loss, _ milliseconds: Int) throws {
+        for strikesLeader in [true, false] {
+            let cluster = created(seed: UInt64(milliseconds))
+            let head = try following(cluster)
+            let victim = strikesLeader ? head : head == "a" ? "b" : "a"
+            cluster.upgradeSource(to: 18)
+            cluster.run(for: .seconds(10))
+            #expect(cluster.followUpgrade(to: 18, at: head)?.verdict == .accepted)
+            cluster.run(for: .milliseconds(milliseconds))
+            loss.strike(victim, in: cluster)
+            cluster.run(for: .seconds(20))
+            loss.repair(victim, in: cluster)
+            cluster.run(for: .seconds(20))
+            // The loss may have come before the commit.
+            if cluster.document?.upgrade == nil {
+                #expect(cluster.followUpgrade(to: 18, at: head)?.verdict == .accepted)
+            }
+            try following(cluster)
+            #expect(
+                Self.members.allSatisfy { cluster.systemIdentifier($0) == cluster.systemIdentifier("source") }
+            )
+        }
+    }
+
     @Test func anotherMemberIsPromotedForALeaderThatIsLost() throws {
         let cluster = created()
         let head = try following(cluster)

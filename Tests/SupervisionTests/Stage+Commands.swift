@@ -452,6 +452,8 @@ extension Stage {
         case "upgrade-cancel": return .upgrade(request: .cancel)
         case "upgrade-finish": return .upgrade(request: .finish(dryRun: command.has("dry-run")))
         case "upgrade-rollback": return .upgrade(request: .rollBack(dryRun: command.has("dry-run")))
+        case "demote": return .demoteCluster(source: Words.source, dryRun: command.has("dry-run"))
+        case "promote": return .promoteCluster(dryRun: false, force: command.has("force"))
         case "call-off": return .callOff
         case "backup": return .backup(backupChange(command))
         case "configure": return .configure(try change(command))

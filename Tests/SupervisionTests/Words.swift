@@ -128,6 +128,7 @@ struct Words {
             let repository = BackupRepository(location: location, stanza: "herd")
             document.backup = BackupPolicy(repository: repository, schedule: BackupSchedule())
         }
+        if command.has("demoted") { document.demotion = Self.source }
         if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
     }
@@ -247,13 +248,13 @@ struct Words {
 
     // MARK: reports
 
-    /// Of `source=2:0/500 [source-system=8]`. Timeline n began at 0/n00.
+    /// Of `source=2:0/500 [source-system=8] [source-standby]`. Timeline n began at 0/n00.
     func sourceView() throws -> SourceView? {
         guard let end = try command["source"].map(position) else { return nil }
         var view = SourceView()
         view.server = SourceView.Server(
             host: Self.source.hosts[0], systemIdentifier: try optional("source-system") ?? 7, position: end,
-            isPrimary: true)
+            isPrimary: !command.has("source-standby"))
         view.server?.forks = (1..<end.timeline).map {
             TimelineFork(parent: $0, child: $0 + 1, lsn: LSN(UInt64($0 + 1) << 8))
         }
@@ -282,6 +283,10 @@ struct Words {
         report.foundingMarker = try optional("marker") ?? report.foundingMarker
         report.checkpointTimeline = try optional("checkpoint") ?? report.checkpointTimeline
         if let text = command["acks"] { report.standbys = try acknowledgements(text) }
+        if let lsn = command["other-site"].flatMap({ LSN($0) }) {
+            report.standbys.append(
+                .init(name: "standby_site", state: "streaming", flushed: lsn, replayed: lsn, lagSeconds: 0))
+        }
         if let text = command["unusable"] { report.unusable = String(text.map { $0 == "_" ? " " : $0 }) }
         if let text = command["unpromotable"] {
             report.unpromotable = text == "none" ? nil : String(text.map { $0 == "_" ? " " : $0 })

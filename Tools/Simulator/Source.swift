@@ -31,12 +31,12 @@ extension Machine {
     /// Another server takes over at the source's address.
     ///
     /// - Parameter lost: how many bytes of WAL it lacks.
-    func failOverAsSource(losing lost: UInt64) {
+    func failOverAsSource(losing lost: UInt64, skipping: Timeline = 0) {
         postgres.closeStreams()
         postgres.vanish()
         guard let log = postgres.directory?.log else { return }
         let kept = world.wal.whole(world.wal.prefix(of: log, upTo: LSN(log.end.bytes - lost)))
-        let promoted = world.wal.promote(kept, to: world.wal.timeline(of: log) + 1)
+        let promoted = world.wal.promote(kept, to: world.wal.timeline(of: log) + 1 + skipping)
         postgres.directory?.log = promoted
         postgres.directory?.checkpointTimeline = world.wal.timeline(of: promoted)
         startAsSource()
@@ -49,16 +49,18 @@ extension OrderLane {
         guard let source = world.machine(Machine.sourceName), let theirs = source.postgres.directory else {
             return view
         }
-        let own = postgres.server?.phase == .standby ? postgres.directory?.log : nil
+        let own = postgres.server?.phase == .standby && !plan.onlyAsks ? postgres.directory?.log : nil
         (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
         if !world.network.connects(machine.index, source.index, .replication) || !source.hardware.isRunning {
             (view.doubts, view.blindness) = (["timed out"], "timed out")
-        } else if source.postgres.isWritable {
+        } else if source.postgres.isWritable || source.postgres.server?.phase == .standby {
             machine.sourceRuns.count = source.sourceRuns.count
             view.server = SourceView.Server(
                 host: Machine.sourceLogin.hosts[0], systemIdentifier: theirs.systemIdentifier,
-                position: source.postgres.position, isPrimary: true)
+                position: source.postgres.position, isPrimary: source.postgres.isWritable)
             view.server?.forks = world.wal.forks(leadingTo: theirs.log)
+            let major = postgres.directory?.major ?? theirs.major
+            view.server?.upgrade = major < theirs.major ? major...theirs.major : nil
         } else if source.postgres.isAlive {
             view.doubts = ["the database system is starting or shutting down"]
         }
@@ -72,12 +74,27 @@ extension OrderLane {
 }
 
 extension Cluster {
-    private var source: Machine { machine(Machine.sourceName) }
+    var source: Machine { machine(Machine.sourceName) }
 
     public func failOverSource(losing lost: UInt64 = 0) { source.failOverAsSource(losing: lost) }
     public func killSource() { source.postgres.kill() }
     public func startSource() { source.startAsSource() }
     public func stopSource() { source.postgres.beginStop(bound: .seconds(60), leavingBehind: []) }
+
+    /// The source gets new data, as by pg_upgrade.
+    public func upgradeSource(to major: Int) {
+        source.postgres.closeStreams()
+        source.postgres.vanish()
+        let (log, system) = (world.wal.create(timeline: 1), world.random.next() >> 1)
+        source.postgres.directory = PostgresModel.Directory(
+            systemIdentifier: system, log: log, files: WALFiles(from: world.archive.number(of: log.end)),
+            checkpointTimeline: 1, configuration: nil, major: major)
+        source.startAsSource()
+    }
+
+    public func followUpgrade(to major: Int, at member: MemberID) -> CommandAnswer? {
+        decision(on: .upgrade(request: .begin(major: major, programs: nil, dryRun: false)), at: member)
+    }
 
     /// Sets `standby_source` for the next start of the member's agent; nil removes it.
     public func setSource(_ host: String?, on member: MemberID) {
@@ -108,9 +125,13 @@ extension Cluster {
 
     /// Asks until the leader has decided, as the command line does.
     public func promoteCluster(force: Bool = false, at member: MemberID) -> CommandAnswer? {
-        for _ in 1...200 {
+        decision(on: .promoteCluster(dryRun: false, force: force), at: member)
+    }
+
+    func decision(on command: Command, at member: MemberID) -> CommandAnswer? {
+        for _ in 1...2000 {
             var answer: CommandAnswer?
-            world.ask(.promoteCluster(dryRun: false, force: force), of: machine(member)) { answer = $0 }
+            world.ask(command, of: machine(member)) { answer = $0 }
             run(within: .seconds(6)) { _ in answer != nil }
             if let answer, answer.verdict != .tryAgain { return answer }
             run(for: .milliseconds(30))

@@ -32,6 +32,8 @@ final class World {
     var digest: StepDigest?
     /// The next promotion ends in a crash once its timeline is begun.
     var spoilsNextPromotion = false
+    /// An operator has promoted the second site by force, and so given up what only the cluster has.
+    var isSourceForced = false
     /// Somebody has asked for a new secret. Until then all links come about.
     var hasRotatedSecret = false
     /// Each record that set the password of the replication role, oldest first.

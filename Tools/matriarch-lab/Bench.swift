@@ -22,7 +22,7 @@ struct Bench {
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
         case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions, promotion, repository
-        case large, databases
+        case large, databases, drill
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -103,6 +103,7 @@ struct Bench {
             case .checks: try CheckBench().measure()
             case .moves: try MoveBench().measure(runs: runs)
             case .moving: try MovingBench().measure(runs: runs)
+            case .drill: try DrillBench().measure(runs: runs)
             case .promotion: try PromotionBench().measure(runs: runs)
             case .sessions: try SessionBench(runs: runs).measure()
             case .tuning: try TuningBench(runs: runs).measure()

@@ -93,7 +93,7 @@ extension LoggedEvent {
     /// What an operator changed, and what became of data, settings or sessions beside a takeover.
     private static let weighty: [EventKind] = [
         .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled, .sessionsMoved,
-        .clusterPromoted, .memberStopped, .resolved,
+        .clusterDemoted, .clusterPromoted, .memberStopped, .resolved,
     ]
 
     /// Whether the event can be left out when a takeover went well.

@@ -27,6 +27,7 @@ public enum CommandID: String, CaseIterable, Sendable {
     case doctor = "doctor"
     case adopt = "adopt"
     case release = "release"
+    case clusterDemote = "cluster demote"
     case clusterPromote = "cluster promote"
     case importPatroni = "import patroni"
     case importRepmgr = "import repmgr"

@@ -3,14 +3,29 @@ extension CommandTable {
         CommandEntry(
             id: .clusterPromote, summary: "Make a standby cluster writable.",
             details: """
-                The cluster stops following standby_source, for good, and promotes a member. First shut the
-                source down cleanly: the command refuses unless the WAL here ends with that shutdown, the
+                The cluster stops following its source, and promotes a member. First demote the source, or
+                shut it down cleanly: the command refuses unless the WAL here ends with that shutdown, the
                 leader has watched the source since, and no host of the source may still take writes. It
-                prints the time of that shutdown. --force says what is lost, and asks.
+                prints the time of that shutdown. --force says what is lost, and asks. It also undoes a
+                demotion whose source was not promoted.
                 """,
             flags: [
                 dryRun, CommandFlag(.force, help: "promote though the source runs, or commits may be lost"),
                 unasked,
+            ], place: .leader),
+        CommandEntry(
+            id: .clusterDemote, summary: "Stop writes, and become a standby cluster of another site.",
+            details: """
+                The leader logs in at the source, which must be a standby of this cluster that has caught up,
+                or must have been promoted. The primary then shuts down, and none opens here again, also after
+                a reboot. Run `matriarch cluster promote` at the source next. This cluster then follows it,
+                with its own data, access rules and settings. WAL that the source lacks is kept, and the data
+                is rewound. In a cluster that is demoted already, the command changes the login.
+                """,
+            flags: [
+                CommandFlag(.source, "CONNINFO", help: "all hosts of the other site, as in standby_source"),
+                CommandFlag(.passwordFile, "FILE", help: "its one line is the password there; - for stdin"),
+                dryRun,
             ], place: .leader),
         CommandEntry(
             id: .adopt, summary: "Take over the data directory of a primary or a standby.",

@@ -91,7 +91,8 @@ extension CommandTable {
 
     /// The secrets that the command line sends along. They are no flags, since every user sees arguments.
     static let drawnArguments: [CommandID: [Flag]] = [
-        .secretRotate: [.key, .secret], .passwordRotate: [.password], .checks: [.round],
+        .secretRotate: [.key, .secret], .passwordRotate: [.password], .clusterDemote: [.password],
+        .checks: [.round],
     ]
 }
 

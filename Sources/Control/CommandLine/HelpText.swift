@@ -25,7 +25,7 @@ public enum HelpText {
             ]
         ),
         ("major upgrades", [.upgrade, .upgradeCancel, .upgradeFinish, .upgradeRollback]),
-        ("disasters", [.quorumForce, .clusterPromote]),
+        ("disasters", [.quorumForce, .clusterPromote, .clusterDemote]),
         ("move in or out", [.importPatroni, .importRepmgr, .adopt, .release]),
     ]
 

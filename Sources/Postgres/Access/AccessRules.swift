@@ -248,12 +248,15 @@ package struct AccessRules {
         -> [String]
     {
         let role = quoted(configuration.credentials.replicationRole)
+        let hasPassword = !configuration.credentials.replicationPassword.isEmpty
         return [
             heading,
             "local  all,replication  \(quoted(configuration.credentials.adminRole))  peer map=\(map)",
         ]
-            + sources(configuration.memberAddresses).map {
-                "\(login.kind)  replication  \(role)  \($0)  \(login.method)"
+            + sources(configuration.memberAddresses).map { source in
+                // Another site on this machine comes from the same address, and has no certificate of ours.
+                let isShared = source == "127.0.0.1/32" && login.method == "cert" && hasPassword
+                return "\(login.kind)  replication  \(role)  \(source)  \(isShared ? "md5" : login.method)"
             }
     }
 

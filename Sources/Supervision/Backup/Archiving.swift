@@ -83,7 +83,9 @@ extension Node {
     /// This member's agent may have restarted since the last primary spoke, while others still know.
     private var archivedByAnyWord: LSN? {
         let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
-        return ([archiving.upTo] + others).compactMap(archived(by:)).max()
+        // After a demotion the WAL up to the next promotion was the other site's to archive, and is not held.
+        let own = document?.sourceSince == nil ? nil : document?.activeLineages.last { $0.epoch > 0 }
+        return (([archiving.upTo] + others).map(archived(by:)) + [own?.switchLSN]).compactMap(\.self).max()
     }
 
     /// On the primary: the archive may still lack WAL from before the segment in which its timeline began.
@@ -96,7 +98,8 @@ extension Node {
     }
 
     var archiveHold: ArchiveHold? {
-        archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
+        if followsAfterDemotion { return .release }
+        return archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
     }
 
     /// A round that ends because the primary does has not failed.

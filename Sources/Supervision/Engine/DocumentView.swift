@@ -32,6 +32,10 @@ final class DocumentView: Sendable {
     let hasCascades: Bool
     let hasZones: Bool
     let followsSource: Bool
+    /// The cluster is demoted, and its source is not promoted yet.
+    let isDemoting: Bool
+    /// Freezes of this term and of earlier ones are over.
+    let thawedTerm: Term
     let isReleased: Bool
     let diskLimit: Int?
     let upgrade: MajorUpgrade?
@@ -48,6 +52,8 @@ final class DocumentView: Sendable {
         isWitness = mine?.kind == .witness
         primary = document?.primary
         followsSource = document?.followsSource ?? false
+        isDemoting = document?.demotion != nil
+        thawedTerm = max(document?.primary?.epoch ?? 0, max(document?.sourceSince ?? 0, 1) - 1)
         // The leader of a standby cluster has never been primary.
         let hasBeenPrimary = document?.source == nil || document?.primary?.epoch != 0
         isPrimaryMine = mine != nil && document?.primary?.member == me && hasBeenPrimary
@@ -72,6 +78,8 @@ final class DocumentView: Sendable {
         diskLimit = document?.diskReadOnlyAt
         upgrade = document?.upgrade
     }
+
+    var refusesWrites: Bool { followsSource || isDemoting }
 
     /// Whether the committed document differs from the one that this view was computed from.
     func isOutdated(by hard: HardState<ClusterDocument>) -> Bool { hard.committedVersion != version }
@@ -105,6 +113,7 @@ extension ClusterDocument {
         (configuration.isBorrowing, configuration.keepsOperatorPassword) = (
             source != nil, keepsOperatorPassword
         )
+        configuration.formerSourceRole = isPrimary ? formerSourceRole : nil
         configuration.secondBackup = backups(.second)?.policy
         (configuration.isTuned, configuration.isReadOnly) = (isTuned, fullDisk != nil)
         (configuration.clusterID, configuration.security) = (clusterID, security)

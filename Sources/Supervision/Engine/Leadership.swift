@@ -12,6 +12,7 @@ struct Leadership: Sendable {
     var primary = PrimaryRun()
     var roll = Roll()
     var source = SourceWatch()
+    var demotion = DemotionRun()
     var relays = RelayWatch()
     /// Each member that is tagged `replicatefrom` counts as a region of its own here.
     var cascades = RelayWatch()
@@ -28,6 +29,7 @@ struct Leadership: Sendable {
     mutating func committed(_ document: ClusterDocument, at now: Instant) {
         roll.committed(document, at: now)
         promotion.committed(document, at: now)
+        demotion.committed(document, at: now)
         passageSince = document.passage == nil ? nil : passageSince ?? now
     }
 

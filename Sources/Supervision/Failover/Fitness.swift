@@ -72,7 +72,8 @@ extension Node {
         if let foreign = foreignSystem { return "\(foreign)" }
         // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
         if holdsOtherSystem { return isReserve ? nil : upgradeRefusal.map { "\($0)" } }
-        if let position = postgres.report?.position ?? postgres.report?.settled, isOnLostBranch(position) {
+        // The leader of a standby cluster is rewound to the source.
+        if holdsLostBranch, !document.followsSource {
             return "its WAL is on a timeline abandoned by `matriarch quorum force`"
         }
         return nil

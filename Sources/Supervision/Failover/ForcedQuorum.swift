@@ -260,6 +260,10 @@ extension Node {
         store.data.lostBranches?.contains { $0.timeline == position.timeline } ?? false
     }
 
+    var holdsLostBranch: Bool {
+        (postgres.report?.position ?? postgres.report?.settled).map(isOnLostBranch) ?? false
+    }
+
     /// Called once the local WAL follows the open history. Other uses of these timeline IDs no longer matter.
     mutating func forgetLostBranches() {
         guard store.data.lostBranches != nil else { return }

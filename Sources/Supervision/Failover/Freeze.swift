@@ -81,7 +81,8 @@ extension Node {
         guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
             return false
         }
-        if isHeldForUpgrade || mustUndo || mustInstall || view.followsSource { return false }
+        if isHeldForUpgrade || mustUndo || mustInstall || view.refusesWrites { return false }
+        if raft.hard.accepted?.document.demotion != nil { return false }
         // Before its first commit, a leader may freeze only if it can't be the primary that resumes.
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }
@@ -100,6 +101,8 @@ extension Node {
 
     mutating func takeFreeze(_ term: Term, from sender: Sender) {
         guard term == raft.term, raft.leader == sender.member || sender.member == me else { return }
+        // A leader of release 0.4 does not know that the cluster is demoted.
+        if view.isDemoting { return }
         failover.freezeAsked(by: sender.member, in: term)
         if store.data.frozenTerm < term {
             var record = store.data
@@ -225,7 +228,6 @@ extension Node {
     /// Whether this member is frozen for a term whose primary is not open yet.
     var isHeldFrozen: Bool {
         guard store.data.frozenTerm > 0 else { return false }
-        guard hasOpenLineage, let primary = view.primary else { return true }
-        return primary.epoch < store.data.frozenTerm
+        return !hasOpenLineage || view.thawedTerm < store.data.frozenTerm
     }
 }

@@ -136,7 +136,7 @@ extension Node {
     /// Whether a dead Postgres is to be started again as primary under the armed epoch.
     var isEntitledToEpoch: Bool {
         isLeader && armedEpoch == raft.term && holdsPrimacy && !switchover.isStopped && !isStopping
-            && leaseAhead && !mustLetGo
+            && leaseAhead && !mustLetGo && !view.isDemoting
     }
 
     /// Whether the local Postgres can't write: the guard is disarmed, and Postgres is proven dead or is a

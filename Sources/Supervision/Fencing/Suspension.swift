@@ -67,6 +67,7 @@ extension Node {
         else { return "\(me) is no longer the primary on record" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
         if isStopping || jobs.foreground != nil { return "it is to be stopped" }
+        if view.isDemoting { return "the cluster is demoted" }
         if switchover.isRunning { return "a switchover is under way" }
         return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
     }

@@ -38,6 +38,8 @@ public enum Command: Hashable, Codable, Sendable {
     case upgrade(request: UpgradeRequest)
     /// Make a standby cluster an ordinary one.
     case promoteCluster(dryRun: Bool, force: Bool)
+    /// Stop writes for good, and follow this source once it is promoted.
+    case demoteCluster(source: SourceLogin, dryRun: Bool)
     /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
     case signalSwitchover
     /// SIGTERM: switch over if primary, stop Postgres, exit.
@@ -57,7 +59,7 @@ extension Command {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
             .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release, .upgrade,
-            .promoteCluster:
+            .promoteCluster, .demoteCluster:
             .leader
         case .restartPostgres(let member): .member(member)
         case .signalSwitchover, .stop, .forceQuorum: .here

@@ -16,6 +16,7 @@ public enum EventKind: String, CaseIterable, Sendable {
     case clockDiffers = "clock-differs"
     case clone = "clone"
     case cloning = "cloning"
+    case clusterDemoted = "cluster-demoted"
     case clusterPromoted = "cluster-promoted"
     case clusterReleased = "cluster-released"
     case configuredAgain = "configured-again"

@@ -174,6 +174,8 @@ public struct ManagedConfiguration: Hashable, Codable, Sendable {
     /// The data is a source's, and has none of the cluster's roles.
     public var isBorrowing = false
     public var keepsOperatorPassword = false
+    /// The first primary after a promotion lets this role run pg_rewind.
+    public var formerSourceRole: String?
     /// Applications' transactions are read-only, because a disk is nearly full.
     public var isReadOnly = false
     /// This member keeps as little WAL as it can.

@@ -60,7 +60,10 @@ public struct ClusterDocument: RegisterDocument {
         var keepsSessions: Bool?
         var source: StandbySource?
         var formerSource: [SourceLogin.Host]?
-        /// Nil unless the cluster began as a standby cluster.
+        var formerSourceRole: String?
+        var demotion: SourceLogin?
+        var sourceSince: Term?
+        /// Nil unless the cluster has been a standby cluster.
         var keepsOperatorPassword: Bool?
         /// Nil is the default, and 0 is off.
         var maximumReplayMilliseconds: Int64?
@@ -259,6 +262,21 @@ public struct ClusterDocument: RegisterDocument {
     var formerSource: [SourceLogin.Host]? {
         get { cell[0].formerSource }
         set { cell[0].formerSource = newValue }
+    }
+    /// The role as which the cluster followed them. That site may be rewound as this role.
+    var formerSourceRole: String? {
+        get { cell[0].formerSourceRole }
+        set { cell[0].formerSourceRole = newValue }
+    }
+    /// No primary may open. This becomes `source` once the other site is promoted.
+    public var demotion: SourceLogin? {
+        get { cell[0].demotion }
+        set { cell[0].demotion = newValue }
+    }
+    /// The term in which a demotion last became `source`. No freeze of an earlier term holds any more.
+    var sourceSince: Term? {
+        get { cell[0].sourceSince }
+        set { cell[0].sourceSince = newValue }
     }
     /// The operator's role keeps the password that it had at the source, until a rotation.
     var keepsOperatorPassword: Bool {

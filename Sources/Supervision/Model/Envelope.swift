@@ -84,6 +84,8 @@ public struct Beacon: Hashable, Codable, Sendable {
     public var archive: ArchiveNews?
     /// Nil unless the leader follows a source.
     public var source: SourceStatus?
+    /// Nil unless a demoted cluster follows this primary.
+    var sourcePrimary: SourceLogin.Host?
     /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
     public var final: Position?
     /// With the release that ends a switchover; nil from an agent of release 0.3 or older.

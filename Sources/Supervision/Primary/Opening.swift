@@ -4,7 +4,7 @@ import Consensus
 extension Node {
     mutating func noteOpening() {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary, let leadership,
-            mayOpen(leadership)
+            !view.isDemoting, mayOpen(leadership)
         else { return }
         self.leadership?.primary.opened(at: now)
         postgres.opened()

@@ -61,7 +61,7 @@ extension Node {
     /// Clients may connect: roles, slots and pg_hba are in force in this term.
     var isOpen: Bool {
         writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed && !isHeldForUpgrade
-            && !isClosedForRestart
+            && !isClosedForRestart && !view.isDemoting
     }
 
     /// Postgres was found running as the open primary of an earlier epoch. It keeps writing until the guard's
@@ -69,7 +69,7 @@ extension Node {
     var writesSinceBefore: Bool {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
-            !isOverthrown, !isHeldForUpgrade, !holdsOtherSystem, !isClosedForRestart,
+            !isOverthrown, !isHeldForUpgrade, !holdsOtherSystem, !isClosedForRestart, !view.isDemoting,
             let lineage = view.lineage, !switchover.isRunning, leadership?.primary.diedAt == nil, wasOpened
         else { return false }
         let mayRun = postgres.report == nil || postgres.state == .primary

@@ -157,10 +157,16 @@ extension Node {
         }
     }
 
+    /// Only a primary can tell that these are over, and a demoted cluster has none.
+    private static let primaryProblems: [ProblemKind] = [
+        .durability, .wraparound, .vacuumHeld, .diskReadOnly, .archiveFails, .backupFails, .backupOld,
+    ]
+
     /// Whether an alarm that was not found is over. Its cause may only be out of sight.
     private func isOver(_ raised: Alarms.Raised, _ status: StatusReport) -> Bool {
         let hasSettled = leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false
         let isKnown = !raised.isInherited || now - startedAt >= Node.settlingTime
+        if view.followsSource, Node.primaryProblems.contains(where: raised.problem.isOf) { return true }
         switch raised.problem.knownKind {
         case .noWrites, .sourceFails: return status.isInService
         case .writesStuck: return status.isInService && now - raised.foundAt >= Node.calmTime
@@ -198,7 +204,7 @@ extension Node {
         var (kind, text) = problem.knownKind?.ending(on: subject) ?? (.resolved, "\(problem.key) is over")
         if problem.isShared, problem.member != nil, document?.member(MemberID(subject)) == nil {
             text = "\(subject) was removed"
-        } else if problem.isOf(.sourceFails), !view.followsSource {
+        } else if problem.isOf(.sourceFails), !view.refusesWrites {
             (kind, text) = (.resolved, "the cluster has left its source")
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the check \(problem.part ?? "") again")

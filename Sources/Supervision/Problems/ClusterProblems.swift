@@ -71,7 +71,9 @@ extension StatusReport {
         return isPlanned ? problem.routine(for: Self.plannedOutageDelay) : problem
     }
 
+    /// The site that writes makes the backups.
     private var backupProblems: [Problem] {
+        guard source == nil else { return [] }
         let archiving = archive?.failure.map {
             Problem.alarm(
                 .archiveFails, "WAL is not archived: \($0)",

@@ -81,7 +81,7 @@ extension Node {
             writeTrail.worked(at: writesStalledAt ?? now)
             writeTrail.probed(health.writes.passed, at: now)
         }
-        if view.followsSource || view.upgrade?.phase.holdsClients == true { writeTrail.heldOnPurpose() }
+        if view.refusesWrites || view.upgrade?.phase.holdsClients == true { writeTrail.heldOnPurpose() }
     }
 
     /// For this member's report, while no primary is open.

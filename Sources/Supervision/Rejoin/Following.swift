@@ -10,7 +10,8 @@ extension Rule {
         name: "close-gate",
         why: "Before a standby follows a new timeline, it stops replication to find where its WAL ends.",
         applies: { node in
-            node.postgres.report?.gate == .open && !node.streamsAsDesired && !node.followsDesiredHistory
+            node.postgres.report?.gate == .open
+                && (!node.streamsAsDesired && !node.followsDesiredHistory || node.holdsLostBranch)
         },
         action: { node in
             node.mayTry(.freeze)

@@ -51,7 +51,7 @@ extension Rule {
                     "WAL written outside the agent's control is not part of the cluster's history")
             }
             let otherwise =
-                node.view.followsSource ? "a standby cluster rewinds nothing" : "has no known fork point"
+                node.mayRewind ? "has no known fork point" : "only a demoted standby cluster is rewound"
             return .giveUp(
                 node.cloningRecord,
                 "its WAL ends at \(node.walEnd?.description ?? ""), is not part of the cluster's history "
@@ -101,9 +101,11 @@ extension Node {
         return document?.divergence(of: walEnd, knowing: store.data.lostBranches ?? [])
     }
 
+    /// The role of a source gets its right to read files when that site is promoted.
+    fileprivate var mayRewind: Bool { !view.followsSource || followsAfterDemotion }
+
     var isWorthRewinding: Bool {
-        // The role of a source has no right to read files.
-        guard let divergence, jobs.failureCount(of: .rewind) < Node.rewindLimit, !view.followsSource else {
+        guard let divergence, jobs.failureCount(of: .rewind) < Node.rewindLimit, mayRewind else {
             return false
         }
         // Postgres tells histories apart by the numbers of their timelines.
@@ -117,19 +119,22 @@ extension Node {
     }
 
     /// The primary has a checkpoint on its own timeline. Before that, pg_rewind takes a newly promoted
-    /// primary to be on the old timeline still.
+    /// primary to be on the old timeline still. Of another site only the rewind itself can ask that.
     var hasCheckpointedSource: Bool {
-        isSourceReachable && freshBeacon?.checkpointTimeline == document?.primary?.timeline
+        if view.followsSource { return isSourceReachable && sourcePrimary != nil }
+        return isSourceReachable && freshBeacon?.checkpointTimeline == document?.primary?.timeline
     }
 
     /// Planned from the newest document: the primary may have changed since the data record was written.
     var rewindPlan: RewindPlan? {
-        guard let source = view.joiningUpstream, let document, let system = document.systemIdentifier,
+        let primary =
+            view.followsSource ? sourcePrimary.flatMap { document?.upstream(at: $0) } : view.joiningUpstream
+        guard let source = primary, let document, let system = document.systemIdentifier,
             let end = store.data.divergence?.end,
             let divergence = document.divergence(of: end, knowing: store.data.lostBranches ?? [])
         else { return nil }
         let others = document.members.filter { $0.kind == .data && $0.id != me && $0.id != source.member }
-        let siblings = others.map { redirecting(source, to: $0) }
+        let siblings = view.followsSource ? [] : others.map { redirecting(source, to: $0) }
         return RewindPlan(
             member: me, source: source, siblings: siblings, repositories: repositoriesToRead,
             systemIdentifier: system, divergence: divergence)

@@ -55,7 +55,7 @@ extension Node {
             )
             (beacon.copiers, beacon.slots) = (shareCloneTurns(), slots.own)
         }
-        beacon.source = sourceStatus
+        (beacon.source, beacon.sourcePrimary) = (sourceStatus, followsAfterDemotion ? sourcePrimary : nil)
         (beacon.opened, beacon.system) = (isOpen, systemToTell)
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable

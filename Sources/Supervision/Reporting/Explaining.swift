@@ -111,6 +111,9 @@ extension Node {
         }
         if let blockage = relocationBlockage ?? missingMajority(document) { return [blockage] }
         if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
+        if view.isDemoting {
+            return [.init(reason: "the cluster is demoted", remedy: Rule.awaitSource.remedy)]
+        }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
         guard let leader = heardLeader else { return [election] + failedMembers(status) }
         return [opening(under: leader, document)] + failedMembers(status)

@@ -10,12 +10,19 @@ extension Node {
 
     /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
     func currentRoute() -> Route? {
-        if view.followsSource { return .hold(reason: StandbySource.refusal, .standbyCluster) }
+        if view.refusesWrites, !drainsForDemotion {
+            return .hold(reason: StandbySource.refusal, .standbyCluster)
+        }
         let route = routeByPrimary()
         if case .hold = route, isWaitingForUpgrade {
             return .hold(reason: "a major upgrade of PostgreSQL is under way", .upgrade)
         }
         return route
+    }
+
+    /// Open sessions may finish their work. Afterwards clients are refused, so that they try the other site.
+    private var drainsForDemotion: Bool {
+        view.isDemoting && (isLeader ? drainsUntil != nil : freshBeacon?.drainMilliseconds != nil)
     }
 
     private func routeByPrimary() -> Route? {

@@ -5,6 +5,10 @@ extension Node {
     mutating func take(_ command: Command, _ request: RequestID) {
         switch command {
         case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
+        case .demoteCluster:
+            // A leader of release 0.4 would not answer.
+            if let mixedVersions, !view.refusesWrites { return refuse(request, mixedVersions) }
+            requests.willBeRepeated(request)
         default: break
         }
         switch command.route {
@@ -96,7 +100,7 @@ extension Node {
             var answer = CommandAnswer.refused("the cluster is released")
             answer.reasonCode = .released
             return answer
-        case _ where view.followsSource && command.needsPrimary: return .refused(StandbySource.refusal)
+        case _ where view.refusesWrites && command.needsPrimary: return .refused(StandbySource.refusal)
         case (.forceQuorum(let region, let missing, let consent), _):
             return judgeNewGeneration(in: region, without: missing, consent)
         case (_, nil): return .tryAgain("no cluster yet")
@@ -119,6 +123,8 @@ extension Node {
         case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
         case (.promoteCluster(let dryRun, let force), let document?):
             return judgePromotion(dryRun: dryRun, force: force, document)
+        case (.demoteCluster(let login, let dryRun), let document?):
+            return judgeDemotion(to: login, dryRun: dryRun, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command must be sent to the node itself")
         }

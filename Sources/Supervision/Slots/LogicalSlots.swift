@@ -142,6 +142,8 @@ public struct SlotCare: Hashable, Codable, Sendable {
     public var archiveHold: ArchiveHold?
     /// This standby leads a standby cluster, and tells where its WAL begins as a primary does.
     public var findsOldestWAL = false
+    /// The source has followed this cluster before, and its slot of that time may be left here.
+    public var dropsSlotOfSource = false
 
     public init(_ physical: [SlotGoal]) { self.physical = physical }
 }

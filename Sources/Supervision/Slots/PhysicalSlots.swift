@@ -35,7 +35,8 @@ extension Node {
 
     fileprivate var isSlotRoundDue: Bool {
         let rest = now - slots.roundBeganAt
-        guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil, !view.slots.isEmpty,
+        guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil,
+            !view.slots.isEmpty || followsAfterDemotion,
             now >= slots.nextRound, mayTry(.tendSlots)
         else { return false }
         if isSlotRoundHasty || space.isSaving { return true }

@@ -107,11 +107,16 @@ extension Node {
         care.standbys = awaitableStandbys
         care.archiveHold = archiveHold
         care.findsOldestWAL = headsStandbyCluster
+        if followsAfterDemotion {
+            // By feedback, slots that nobody advances would hold back the vacuum of the site that writes.
+            (care.drop, care.dropsSlotOfSource) = (slots.own?.droppableCopies ?? [], true)
+            return care
+        }
         guard let theirs = heardSlots, let era = theirs.report.era, let own = slots.own else { return care }
         if !carriesSlots {
             // This member may no longer lead. Slot copies that never advance would hold WAL and catalog rows
             // for ever.
-            care.drop = own.logical.filter { $0.copy != nil && $0.isSynced != true }.map(\.name)
+            care.drop = own.droppableCopies
             return care
         }
         care.drop = slots.obsolete
@@ -185,5 +190,11 @@ extension ClusterDocument {
     /// Members that may be promoted without force carry slots.
     func carriesSlots(_ member: Member) -> Bool {
         member.kind == .data && member.region == primaryRegion && !member.neverLeads && !member.isLeaving
+    }
+}
+
+extension SlotReport {
+    fileprivate var droppableCopies: [String] {
+        logical.filter { $0.copy != nil && $0.isSynced != true }.map(\.name)
     }
 }

@@ -54,6 +54,7 @@ extension Node {
         headsStandbyCluster && store.data.state == .valid && postgres.state == .standby
             && postgres.applied != nil
             && postgres.report?.position?.timeline == view.primary?.timeline && !hasDiverged
+            && !holdsLostBranch
     }
 
     fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || unwrittenReason != nil }
@@ -86,12 +87,20 @@ extension Node {
 
     /// This standby has followed the source to a timeline that the leader has yet to record.
     var isPastSourceHistory: Bool {
-        view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0
+        view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0 && !holdsLostBranch
+    }
+
+    /// The source's primary, to which the members of a demoted cluster are rewound.
+    var sourcePrimary: SourceLogin.Host? {
+        guard isLeader else { return freshBeacon?.sourcePrimary }
+        guard sourceBeacon != nil, let server = leadership?.source.last?.view.server else { return nil }
+        return server.isPrimary ? server.host : nil
     }
 
     fileprivate var nextSourceRecord: (document: ClusterDocument, text: String)? {
         guard var document, let known = document.source?.login else { return nil }
-        if var login = settings.source {
+        // The setting of a demoted cluster may name the source that it was created from.
+        if var login = settings.source, document.sourceSince == nil {
             if login.password.isEmpty { login.password = known.password }
             if login != known {
                 document.source?.login = login
@@ -108,11 +117,9 @@ extension Node {
             server.position.timeline > document.primary?.timeline ?? 0, objection(to: server) == nil,
             document.systemIdentifier != nil || look.failure ?? look.mismatch == nil
         else { return nil }
-        let timeline = server.position.timeline
         document.systemIdentifier = server.systemIdentifier
-        document.beginHistory(on: timeline, after: server.forks, by: me, 0)
-        document.primary = PrimaryRecord(member: me, epoch: 0, timeline: timeline)
-        return (document, "the source is on timeline \(timeline)")
+        document.takeHistory(of: server, by: me)
+        return (document, "the source is on timeline \(server.position.timeline)")
     }
 
     /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.
@@ -130,7 +137,7 @@ extension Node {
     /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
     private func newestHistory(in look: SourceView) -> SourceView.Server? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
-            store.data.state == .valid, !holdsOtherSystem,
+            store.data.state == .valid, !holdsOtherSystem, leadership?.source.last?.isOfLostBranch == false,
             let system = document?.systemIdentifier, let host = document?.source?.login.hosts.first
         else { return look.server }
         var server = SourceView.Server(host: host, systemIdentifier: system, position: own, isPrimary: false)
@@ -168,17 +175,17 @@ extension Node {
     /// Why the cluster does not follow the source, or should not be promoted.
     private var sourceFailure: String? {
         guard let look = leadership?.source.last?.view else { return nil }
-        guard let server = look.server else {
-            return look.doubts.isEmpty ? "Postgres does not run there" : look.doubts.joined(separator: "; ")
-        }
+        guard let server = look.server else { return look.silence }
         let advice = "; if the WAL is gone for good, `matriarch reinit \(me)` clones the source again"
         let failure = look.failure.map { $0 + ($0.contains("has already been removed") ? advice : "") }
         return objection(to: server) ?? failure ?? look.mismatch
     }
 
-    /// Nil unless this is a standby cluster.
+    /// Nil unless this is a standby cluster, or a demoted one.
     var sourceStatus: SourceStatus? {
-        guard view.followsSource, let document, let login = document.source?.login else { return nil }
+        guard view.refusesWrites, let document, let login = document.demotion ?? document.source?.login else {
+            return nil
+        }
         if !isLeader, let told = freshBeacon?.source { return told }
         let hosts = leadership?.source.followed.map { [$0.host] } ?? login.hosts
         var status = SourceStatus(
@@ -187,7 +194,7 @@ extension Node {
         (status.streaming, status.lagBytes) = (
             isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
         )
-        status.failure = sourceFailure?.bounded
+        status.failure = (view.isDemoting ? demotionFailure : sourceFailure)?.bounded
         return status
     }
 
@@ -197,7 +204,7 @@ extension Node {
     }
 
     mutating func concludeSurvey(_ outcome: PostgresOutcome, begun: Instant) {
-        guard followsSourceAsLeader,
+        guard isLeader,
             var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })
         else { return }
         if let failure = outcome.result.failure { found.doubts.append(failure) }
@@ -205,7 +212,10 @@ extension Node {
         let lag = found.server.flatMap { server in
             server.systemIdentifier == system ? outcome.report.replayed?.behind(server.position.lsn) : nil
         }
-        leadership?.source.looked(.init(view: found, began: begun, ended: now, lagBytes: lag), for: system)
+        var look = SourceWatch.Look(view: found, began: begun, ended: now, lagBytes: lag)
+        look.isOfLostBranch = found.own.map(isOnLostBranch) ?? false
+        leadership?.source.looked(look, for: system)
+        guard view.followsSource else { return }
         if outcome.result == .done { leadership?.source.proof.take(found, of: system, at: now) }
         if let sourceBeacon { rejoin.heard(sourceBeacon, whileJoining: isJoiningAtRest) }
     }

@@ -9,6 +9,7 @@ extension Node {
     private static let unseenTimelines: Timeline = 10
 
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
+        if document.demotion != nil { return judgeEndOfDemotion(dryRun: dryRun, force: force, document) }
         guard let source = document.source else { return .refused("this cluster is no standby cluster") }
         guard source.end == nil else {
             return CommandAnswer(verdict: .accepted, lines: ["the promotion has begun"])
@@ -23,7 +24,9 @@ extension Node {
         guard let look = leadership?.source.takeFreshView(at: now) else {
             return .tryAgain("the source has not answered yet")
         }
-        guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me) else {
+        guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me),
+            !isOnLostBranch(end)
+        else {
             return .tryAgain("the end of the WAL on \(me) is not known, or not in the source's history")
         }
         let losses = losses(ofLeavingAt: end, look)
@@ -35,20 +38,20 @@ extension Node {
         guard force || losses.isEmpty else {
             let remedy =
                 look.server?.isPrimary == true
-                ? "Shut the source down cleanly"
+                ? "Demote the source, or shut it down cleanly"
                 : "Let the source run until `matriarch status --check` passes here, and shut it down cleanly"
             return .refused(
                 (shutdown + losses).joined(separator: "; ") + ". \(remedy), or agree with --force")
         }
         let steps = [
             "the cluster leaves the source at \(end), and a member with that WAL is promoted",
-            "drop the slot \(document.sourceSlot) at the source if that runs again",
+            "drop the slot \(document.sourceSlot) at the source if that runs again, and is not demoted",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
         next.source?.end = end
-        next.formerSource = knownSourceHosts()
+        (next.formerSource, next.formerSourceRole) = (knownSourceHosts(), source.login.role)
         if !losses.isEmpty { next.maximumTimeline += Node.unseenTimelines }
         next.durability.current = Durability.SyncSet([me])
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
@@ -115,7 +118,7 @@ extension Command {
             .secure(.operatorPassword), .secure(.replicationPassword):
             true
         case .forceQuorum, .removeMember, .promoteVoter, .demoteVoter, .reinitialize, .restartPostgres,
-            .pause, .resume, .configure, .secure, .promoteCluster, .signalSwitchover, .stop:
+            .pause, .resume, .configure, .secure, .promoteCluster, .demoteCluster, .signalSwitchover, .stop:
             false
         }
     }

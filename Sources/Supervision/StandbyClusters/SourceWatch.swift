@@ -1,12 +1,14 @@
 import Consensus
 
-/// What the leader of a standby cluster has seen of the source in its term.
+/// What a leader has seen of the source in its term.
 struct SourceWatch: Sendable {
     struct Look: Sendable {
         let view: SourceView
         let began: Instant
         let ended: Instant
         let lagBytes: UInt64?
+        /// `view.own` is not part of the source's history, whatever has become of the local data since.
+        var isOfLostBranch = false
     }
 
     /// The time between two looks while the leader streams from a primary, and otherwise.
@@ -20,10 +22,18 @@ struct SourceWatch: Sendable {
     var proof = ShutdownCheck()
     /// Since when a command waits for a look.
     private var askedAt: Instant?
+    /// The login that a command wants tried before a demotion.
+    private(set) var candidate: SourceLogin?
+
+    var isAsked: Bool { askedAt.map { asked in last.map { $0.began < asked } ?? true } ?? false }
+
+    mutating func aim(at login: SourceLogin) {
+        if login != candidate { (candidate, askedAt) = (login, nil) }
+    }
 
     func isDue(isStreaming: Bool, at now: Instant) -> Bool {
         guard let last else { return true }
-        if let askedAt, last.began < askedAt { return true }
+        if isAsked { return true }
         let isCalm = isStreaming && last.view.server?.isPrimary == true
         return now - last.ended >= (isCalm ? Self.calmInterval : Self.busyInterval)
     }
@@ -40,7 +50,7 @@ struct SourceWatch: Sendable {
 
     /// A view that was taken after an earlier call asked for it; nil while that is under way.
     mutating func takeFreshView(at now: Instant) -> SourceView? {
-        if let askedAt, last.map({ $0.began < askedAt }) ?? true { return nil }
+        if isAsked { return nil }
         guard askedAt != nil, let last, now - last.ended < Self.freshness else {
             askedAt = now
             return nil

@@ -27,6 +27,12 @@ public struct SourceLogin: Hashable, Codable, Sendable {
 /// What the document says of the source of a standby cluster (protocol: Standby clusters).
 public struct StandbySource: Hashable, Codable, Sendable {
     public static let refusal = "a standby cluster takes no writes until `matriarch cluster promote`"
+    public static let slotPrefix = "standby_"
+
+    /// How the name of the slot ends that the cluster with this identifier keeps at its source.
+    public static func slotSuffix(ofCluster id: String) -> String {
+        Member.slotName(for: MemberID(""), prefix: "", distinctBy: MemberID(id))
+    }
 
     public var login: SourceLogin
     /// Set when the cluster is being promoted. Its first primary must have the WAL up to here.
@@ -38,9 +44,13 @@ extension ClusterDocument {
     /// source's.
     public var followsSource: Bool { source.map { $0.end == nil } ?? false }
 
+    /// The cluster follows a source, or is demoted and waits for one.
+    public var refusesWrites: Bool { followsSource || demotion != nil }
+
     /// The physical slot that the leader keeps at the source.
     var sourceSlot: String {
-        Member.slotName(for: MemberID(clusterName), prefix: "standby_", distinctBy: MemberID(clusterID))
+        Member.slotName(
+            for: MemberID(clusterName), prefix: StandbySource.slotPrefix, distinctBy: MemberID(clusterID))
     }
 
     /// The data lacks the cluster's own roles until the promotion, so the members replicate as the source's.
@@ -51,8 +61,17 @@ extension ClusterDocument {
         return borrowed
     }
 
-    func upstream(at host: SourceLogin.Host) -> Upstream? {
-        guard let login = source?.login else { return nil }
+    /// Makes the source's history the cluster's. No timeline number is used twice, also after a demotion.
+    mutating func takeHistory(of server: SourceView.Server, by leader: MemberID) {
+        let (timeline, used) = (server.position.timeline, maximumTimeline)
+        beginHistory(on: timeline, after: server.forks, by: leader, 0)
+        maximumTimeline = max(timeline, used)
+        primary = PrimaryRecord(member: leader, epoch: 0, timeline: timeline)
+    }
+
+    func upstream(at host: SourceLogin.Host) -> Upstream? { source.map { upstream(at: host, as: $0.login) } }
+
+    func upstream(at host: SourceLogin.Host, as login: SourceLogin) -> Upstream {
         var upstream = Upstream(
             member: MemberID("the source"), address: host.address, port: host.port,
             applicationName: login.parameters["application_name"] ?? sourceSlot, slot: sourceSlot,
@@ -72,6 +91,8 @@ public struct SourceSurvey: Hashable, Codable, Sendable {
     public var systemIdentifier: UInt64?
     /// As the last look has found them.
     public var hostsWithoutSlot: [SourceLogin.Host] = []
+    /// The cluster does not follow yet, so it makes no slot and watches no port.
+    public var onlyAsks = false
 }
 
 /// What a `SourceSurvey` has found.
@@ -129,6 +150,9 @@ public struct SourceView: Hashable, Codable, Sendable {
     public var shutdown: Position?
     /// The time in that record, by the source's clock.
     public var shutdownTime: String?
+
+    /// Why there is no `server`.
+    var silence: String { doubts.isEmpty ? "Postgres does not run there" : doubts.joined(separator: "; ") }
 
     public init() {}
 }

@@ -8,8 +8,8 @@ extension Rule {
         name: "unfollowed-source",
         why: "A cluster that is told to follow a source, and can't, must not take writes beside that source.",
         remedy:
-            "to follow the source, create this cluster anew with empty data and state directories; to take "
-            + "writes here, remove standby_source and restart the agents that have it",
+            "to follow the source, run `matriarch cluster demote`; to take writes here, remove standby_source "
+            + "and restart the agents that have it",
         applies: { node in
             // Another member's setting stops no primary that runs.
             node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)
@@ -39,7 +39,8 @@ extension ClusterDocument {
 
     /// Whether this cluster neither follows a source, nor has left these hosts by its promotion.
     fileprivate func isUnfollowed(_ hosts: [SourceLogin.Host]) -> Bool {
-        source == nil && !lacksFormerSource && !hosts.allSatisfy((formerSource ?? []).contains)
+        source == nil && demotion == nil && !lacksFormerSource
+            && !hosts.allSatisfy((formerSource ?? []).contains)
     }
 }
 
@@ -75,7 +76,7 @@ extension Node {
             return isReachable(heard.member) && document?.isUnfollowed(hosts) == true
         }
         guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
-        return "standby_source is set on \(member), but only a new cluster can follow a source: no primary "
-            + "opens here, since both sites would take writes"
+        return "standby_source is set on \(member), but the cluster is not demoted: no primary opens here, "
+            + "since both sites would take writes"
     }
 }

@@ -121,8 +121,10 @@ extension Rule {
 extension Node {
     /// Set while this primary takes no new clients and open sessions may finish their work.
     var drainsUntil: Instant? {
-        if isHeldForUpgrade, writesAsPrimary, settings.drainTimeout > .zero {
-            return upgrading.since + settings.drainTimeout + switchoverStopTimeout
+        if let since = isHeldForUpgrade ? upgrading.since : leadership?.demotion.since, writesAsPrimary,
+            settings.drainTimeout > .zero
+        {
+            return since + settings.drainTimeout + switchoverStopTimeout
         }
         if isClosedForRestart, writesAsPrimary {
             return sessionMove?.drainEnd.map { $0 + settings.stopTimeout }

@@ -1,5 +1,4 @@
 import Control
-import Glibc
 import Peers
 import Platform
 import Supervision
@@ -8,8 +7,6 @@ import Supervision
 struct RotateCommand: Subcommand {
     let conversation: Conversation
 
-    /// More than any password with its line ends, so that a long one is refused in its own words.
-    private static let fileLimit = 64 << 10
     /// How long standbys get to replay a replication password that is in force. A delayed
     /// standby, or one that is being cloned, takes as long as it likes.
     private static let replayTime = Duration.seconds(5)
@@ -69,24 +66,8 @@ struct RotateCommand: Subcommand {
     }
 
     private func givenPassword() throws(Rotation.Failure) -> String? {
-        guard let path = invocation[.passwordFile] else { return nil }
-        do {
-            let content = path == "-" ? try Self.readInput() : try Files.readAll(path, limit: Self.fileLimit)
-            return try PasswordText.read(content)
-        } catch {
-            let problem = error is PasswordText.Problem ? "the password \(error)" : "\(error)"
-            throw Rotation.Failure(.usage, "--password-file \(path): \(problem)")
+        do { return try invocation[.passwordFile].map(PasswordFile.read) } catch {
+            throw Rotation.Failure(.usage, "\(error)")
         }
-    }
-
-    /// Reads the descriptor itself, since /dev/stdin can't be opened after a change of user.
-    private static func readInput() throws(SystemError) -> [UInt8] {
-        var (content, piece) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
-        while content.count <= fileLimit {
-            let count = try system("read", "stdin") { read(STDIN_FILENO, &piece, piece.count) }
-            if count == 0 { break }
-            content += piece[..<count]
-        }
-        return content
     }
 }

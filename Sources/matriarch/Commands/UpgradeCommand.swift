@@ -47,13 +47,13 @@ struct UpgradeCommand: Subcommand {
         }
     }
 
-    private static func progressOfClones(in status: StatusReport, to major: Int) -> Progress {
+    static func progressOfClones(in status: StatusReport, to major: Int) -> Progress {
         let left = status.members.filter { line in
             line.reachable && line.role != .witness && line.role != .proxy
                 && !(line.serving && line.state == .started && line.version?.hasPrefix("\(major)") == true)
         }
         if left.isEmpty { return .done }
-        return left.contains { $0.state == .cloning || $0.state == .joining } ? .working : .opening
+        return left.contains { $0.isProgressing == true } ? .working : .opening
     }
 
     func cancel() -> ExitCode {
@@ -124,7 +124,7 @@ struct UpgradeCommand: Subcommand {
         return (fail(.refused, reason), nil)
     }
 
-    private enum Progress {
+    enum Progress: Equatable {
         /// This has no time limit.
         case working
         /// The change is made, and members are starting.

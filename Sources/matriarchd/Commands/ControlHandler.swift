@@ -49,7 +49,7 @@ final class ControlHandler: ControlServerDelegate {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
         let schedule = ScheduleRequest(call: call, node: node)
-        if node.document?.followsSource == true, Self.needingPrimary.contains(entry.id) {
+        if node.document?.refusesWrites == true, Self.needingPrimary.contains(entry.id) {
             return call.fail(.refused, StandbySource.refusal)
         }
         switch entry.id {
@@ -95,6 +95,7 @@ final class ControlHandler: ControlServerDelegate {
         case .upgradeRollback: helpers.rollback.take(call)
         case .clusterPromote:
             call.submit(.promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
+        case .clusterDemote: demote(call)
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
@@ -105,6 +106,19 @@ final class ControlHandler: ControlServerDelegate {
     func controlClientLeft(_ id: ControlRequestID) {
         followers[id] = nil
         switching.remove(id)
+    }
+
+    private func demote(_ call: ControlCall) {
+        guard let text = call.arguments[.source] else {
+            return call.fail(
+                .usage, "--source is needed, such as 'host=db1,db2,db3 port=5433 user=replicator'")
+        }
+        do {
+            let address = try SourceAddress.read(text)
+            let login = SourceLogin(
+                address, password: call.arguments[.password] ?? address.password?.text ?? "")
+            call.submit(.demoteCluster(source: login, dryRun: call.arguments[.dryRun] != nil))
+        } catch { call.fail(.usage, "--source \(error)") }
     }
 
     /// The command line begins with a dry run, and waits for an agent that is about to exit.

@@ -43,9 +43,7 @@ extension Configuration {
         } else if let file {
             Log.warning("\(key) does not exist", [("file", file)])
         }
-        return SourceLogin(
-            hosts: zip(source.hosts, source.ports).map { SourceLogin.Host(address: $0, port: $1) },
-            role: source.user, password: text, parameters: source.parameters)
+        return SourceLogin(source, password: text)
     }
 
     /// Sets what may change while the node runs, at the start and at each reload.
@@ -109,5 +107,13 @@ extension Configuration {
             throw StartError("\(key) = '\(file)': it is empty: its first line must be the password")
         }
         return line
+    }
+}
+
+extension SourceLogin {
+    init(_ address: SourceAddress, password: String) {
+        self.init(
+            hosts: zip(address.hosts, address.ports).map { Host(address: $0, port: $1) }, role: address.user,
+            password: password, parameters: address.parameters)
     }
 }

@@ -72,6 +72,9 @@ extension RealPostgres {
                 let forced = try leader.order("cluster", "promote", "--force", "--yes")
                 #expect((forced.output + forced.error).contains("may be missing"))
             } else {
+                // Postgres follows a promotion by itself, before the leader has seen the new primary run.
+                let timeline = try source.primary().view().timeline
+                try cluster.until(Condition("the new timeline is shown") { $0.timeline == timeline })
                 try source.primary().order("pause")
                 try source.primary().stop()
                 try leader.order("cluster", "promote")

@@ -21,8 +21,12 @@ struct DurabilityChecker: Checker {
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         forgetRolledBack(world)
+        if world.isSourceForced, world.newestCommitted?.document.followsSource == true {
+            (known, world.isSourceForced) = ([], false)
+        }
         switch seen {
         case .acknowledged(let machine, let log):
+            if machine.isSource, world.isSourceForced { return nil }
             if let end = rolledBackEnds[log.branch], log.end <= end { return nil }
             let isGivenUp = givenUp.contains(log.branch) && machine.postgres.waitsForNoStandby
             // In mode `off` a primary that was replaced may tell clients what nobody promised to keep.

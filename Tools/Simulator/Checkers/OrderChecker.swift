@@ -82,10 +82,14 @@ struct OrderChecker: Checker {
         guard machine.agent.durable.data.state == state else {
             return "\(machine.id) is \(state) before its record on disk says so"
         }
+        // Each member of a demoted cluster is rewound to the source itself.
+        let isRewoundToSource =
+            state == .rewinding && source.foreignParameters != nil && document.followsSource
         // A clone may come from a standby that is offered for it; both are of the open history.
         let isOffered = state == .cloning && document.member(source.member)?.isOfferedForClones == true
         guard document.hasOpenPrimary, document.primary?.timeline == source.timeline,
             document.primary?.member == source.member || isOffered || isSource(source, of: node)
+                || isRewoundToSource
         else { return "\(machine.id) is \(state) from \(source.member), which is no open primary" }
         let there = machine.postgres.directory
         // Data left by its own attempt to bootstrap may go once another member's became the cluster's.

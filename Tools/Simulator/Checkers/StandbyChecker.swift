@@ -10,7 +10,7 @@ struct StandbyChecker: Checker {
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         switch seen {
         case .ruleChanged(let machine):
-            guard let server = machine.postgres.server, machine.postgres.isInRecovery,
+            guard let server = machine.postgres.server, machine.postgres.isInRecovery, !machine.isSource,
                 server.rule != .placeholder
             else { return nil }
             return "\(machine.id) is a standby, and promoted by hand it would acknowledge writes"

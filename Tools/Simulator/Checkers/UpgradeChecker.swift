@@ -38,6 +38,10 @@ struct UpgradeChecker: Checker {
             world.tally.rollbacks += 1
             return nil
         }
+        if document.followsSource {
+            let theirs = world.machine(Machine.sourceName)?.postgres.directory?.systemIdentifier
+            return document.systemIdentifier == theirs ? nil : "the system identifier is not the source's"
+        }
         guard upgrade.phase == .switched, system == upgrade.former?.system else {
             return "the system identifier changed in the phase \(upgrade.phase)"
         }

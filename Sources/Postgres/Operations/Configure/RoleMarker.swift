@@ -21,12 +21,21 @@ package enum RoleMarker {
 
     static func isMarker(_ comment: String?) -> Bool { comment?.hasPrefix(head) == true }
 
+    /// The identifier of the cluster whose primary wrote the comment.
+    static func cluster(in comment: String?) -> String? {
+        guard isMarker(comment) else { return nil }
+        return comment?.firstMatch(of: #/ of cluster (\S+) is set\./#).map { String($0.1) }
+    }
+
     /// For a session that has no access to the cluster's document.
     static func isolatesApplications(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> Bool
     {
-        let comments = try session.query(
-            "select shobj_description(oid, 'pg_authid') from pg_roles where rolsuper", until: deadline)
-        return comments.cells.contains { isMarker($0[0]) && $0[0]?.hasSuffix(isolation) == true }
+        try all(by: session, until: deadline).contains { $0.hasSuffix(isolation) }
+    }
+
+    static func all(by session: Connection, until deadline: Deadline) throws(PostgresError) -> [String] {
+        let question = "select shobj_description(oid, 'pg_authid') from pg_roles where rolsuper"
+        return try session.query(question, until: deadline).firstColumn.filter(isMarker)
     }
 }

@@ -42,7 +42,22 @@ struct Roles {
         context.verified.note(configuration.credentials)
         let known = try attributes(of: configuration.credentials, session)
         try reconcileOwnRoles(session, configuration.credentials, known)
+        let marker = known[configuration.credentials.adminRole]?.comment
+        if let role = configuration.formerSourceRole,
+            RoleMarker.cluster(in: marker) != configuration.clusterID
+        {
+            letRewind(role, session)
+        }
         try setOperatorPassword(session, configuration, known)
+    }
+
+    /// The former source may come back with diverged WAL. A role that may replicate can read all files anyway.
+    private func letRewind(_ role: String, _ session: Connection) {
+        do {
+            let question = "select rolreplication from pg_roles where rolname = $1"
+            guard try session.query(question, [role], until: context.deadline).value == "t" else { return }
+            try grantRewind(session, role)
+        } catch { context.note("the former source can't be rewound as \(role), only cloned: \(error)") }
     }
 
     /// Repairs the agents' roles between two configurations.

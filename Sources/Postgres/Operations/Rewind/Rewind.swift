@@ -96,6 +96,22 @@ struct Rewind {
     /// Asks the source itself too, because pg_rewind finds nothing to do while the source has no checkpoint
     /// on its timeline.
     private func checkCheckpoint(_ session: Connection) throws {
+        var timeline = try checkpointTimeline(session)
+        // No beacon tells of the checkpoint of another site, and a failure would end in a clone.
+        while plan.source.isBorrowed, timeline < plan.source.timeline {
+            try context.cancellation.check(doing)
+            context.tell(.progress("waiting for the source's first checkpoint on its timeline"))
+            Deadline.pause(.seconds(1))
+            timeline = try checkpointTimeline(session)
+        }
+        guard timeline == plan.source.timeline else {
+            throw PostgresError.refused(
+                doing,
+                "the source's last checkpoint is on timeline \(timeline), not \(plan.source.timeline) yet")
+        }
+    }
+
+    private func checkpointTimeline(_ session: Connection) throws -> Timeline {
         let row =
             try session.query(
                 """
@@ -103,16 +119,10 @@ struct Rewind {
                 from pg_control_system() s, pg_control_checkpoint() c
                 """, until: .after(.seconds(15))
             ).first ?? []
-        guard row.count == 3, row[0] == String(plan.systemIdentifier), row[2] == "f" else {
-            throw PostgresError.refused(doing, "the source is not the primary of this cluster")
-        }
-        guard row[1] == String(plan.source.timeline) else {
-            throw PostgresError.refused(
-                doing,
-                "the source's last checkpoint is on timeline \(row[1] ?? "?"), not "
-                    + "\(plan.source.timeline) yet"
-            )
-        }
+        guard row.count == 3, row[0] == String(plan.systemIdentifier), row[2] == "f",
+            let timeline = row[1].flatMap({ Timeline($0) })
+        else { throw PostgresError.refused(doing, "the source is not the primary of this cluster") }
+        return timeline
     }
 
     /// A file that root has left among Postgres's at the source would end pg_rewind halfway.

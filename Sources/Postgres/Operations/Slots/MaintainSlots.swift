@@ -25,6 +25,7 @@ struct MaintainSlots {
             if isStandby {
                 // Another primary may set a newer password, which a promotion must not take back.
                 context.verified.forgetCredentials()
+                if care.dropsSlotOfSource { try PhysicalSlots(context: context).dropSlotOfSource(session) }
                 try SlotCopies(context: context).maintainSlotCopies(session, care)
             } else if let credentials = context.verified.credentials {
                 // A password that was changed by hand would keep new connections out.

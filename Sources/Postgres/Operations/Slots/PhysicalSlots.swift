@@ -46,6 +46,24 @@ struct PhysicalSlots {
         }
     }
 
+    /// Drops the slot through which the source followed this cluster before its promotion. The data says which
+    /// cluster writes it, so the slot of a third site stays.
+    func dropSlotOfSource(_ session: Connection) throws {
+        let question = """
+            select slot_name from pg_replication_slots
+            where slot_type = 'physical' and not active and starts_with(slot_name, $1)
+            """
+        let unused = try session.query(question, [StandbySource.slotPrefix], until: context.deadline)
+            .firstColumn
+        if unused.isEmpty { return }
+        let suffixes = try RoleMarker.all(by: session, until: context.deadline).compactMap(RoleMarker.cluster)
+            .map(StandbySource.slotSuffix)
+        for name in unused where suffixes.contains(where: name.hasSuffix) {
+            _ = try session.query("select pg_drop_replication_slot($1)", [name], until: context.deadline)
+            context.note("the replication slot \(name) is dropped: its cluster is the source now")
+        }
+    }
+
     private func move(_ session: Connection, _ slot: Slot, to reached: LSN, _ goal: SlotGoal) throws {
         if slot.keepsRows, goal.streamsElsewhere, try renew(session, slot, for: reached) { return }
         guard let restart = slot.restart, reached > restart else { return }

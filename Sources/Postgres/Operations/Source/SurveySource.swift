@@ -13,9 +13,10 @@ struct SurveySource {
     private var deadline: Deadline { Deadline.after(Self.timeout) }
 
     func run() throws -> SourceView {
-        let watch = try SourcePortWatch.renewed(for: plan, instance)
+        let watch = plan.onlyAsks ? nil : try SourcePortWatch.renewed(for: plan, instance)
         var view = SourceView()
-        let local = context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil }
+        let local =
+            plan.onlyAsks ? nil : context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil }
         view.own = local?.position
         view.ownForks =
             view.own.flatMap { context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
@@ -23,10 +24,10 @@ struct SurveySource {
         let answers = askHosts(&view)
         let best = answers.last
         let primary = best.flatMap { $0.server.isPrimary ? $0.server.host : nil }
-        if primary == nil, let found = try shutdown() {
+        if primary == nil, !plan.onlyAsks, let found = try shutdown() {
             (view.shutdown, view.shutdownTime) = (found.end, found.time)
         }
-        view.port = watch.report(primary: primary)
+        if let watch { view.port = watch.report(primary: primary) }
         if local != nil {
             view.mismatch = try Self.mismatch(by: try context.statusQuery.connected(until: deadline))
             view.raisedLimits = try raisedLimits()
@@ -46,7 +47,7 @@ struct SurveySource {
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
-        guard let system = plan.systemIdentifier else { return view }
+        guard let system = plan.systemIdentifier, !plan.onlyAsks else { return view }
         let others = answers.dropLast().filter {
             $0.server.systemIdentifier == system && !$0.server.isPrimary
         }

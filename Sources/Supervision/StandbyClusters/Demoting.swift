@@ -1,0 +1,169 @@
+import Consensus
+
+// A demoted cluster stops its primary, waits for the promotion of its source, and then becomes a standby
+// cluster (protocol: Standby clusters).
+
+extension Rule {
+    static let demotionCheckpoint = Rule(
+        name: "demotion-checkpoint", why: "A checkpoint before a demotion keeps the shutdown short.",
+        applies: {
+            $0.leadership?.demotion.isCheckpointDue == true && $0.jobs.checkpoint == nil && $0.isOpen
+        },
+        action: { .order(.checkpoint(successor: $0.foreignStandby?.name)) })
+
+    static let stopForDemotion = Rule(
+        name: "stop-for-demotion", why: "A clean shutdown sends all remaining WAL to the other site.",
+        applies: { $0.view.isDemoting && $0.isAlive && $0.armedEpoch != nil },
+        action: { node in
+            .order(
+                .stop(
+                    bound: node.settings.stopTimeout, draining: node.settings.drainTimeout,
+                    leavingBehind: node.standbysLeftBehind, isPatient: true))
+        })
+
+    static let askSource = Rule(
+        name: "ask-source", why: "Before and after a demotion the leader asks what the other site does.",
+        applies: { $0.askedSource != nil && $0.jobs.checkpoint == nil && $0.mayTry(.surveySource) },
+        action: { node in
+            guard let login = node.askedSource, let document = node.document else { return .wait(nil) }
+            var survey = SourceSurvey(
+                hosts: login.hosts.map { document.upstream(at: $0, as: login) },
+                systemIdentifier: document.systemIdentifier)
+            survey.onlyAsks = true
+            return .order(.surveySource(survey))
+        })
+
+    static let beginFollowing = Rule(
+        name: "begin-following", why: "The source is promoted, so the demoted cluster follows it.",
+        applies: { node in
+            node.promotedSource != nil && node.raft.canPropose && node.armedEpoch == nil
+                && (!node.isAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
+        },
+        action: { node in
+            guard let server = node.promotedSource, var document = node.document else { return .wait(nil) }
+            guard !node.hasUsedTerm else {
+                return .release(
+                    to: node.restartCandidate, "a standby cluster needs a term in which nobody was primary")
+            }
+            document = document.following(server, by: node.me, in: node.raft.term)
+            document.keepsOperatorPassword = !node.settings.namesOperatorPassword
+            return .propose(document, "the source \(server.host) is promoted, and the cluster follows it")
+        })
+
+    static let awaitSource = Rule(
+        name: "await-source",
+        why:
+            "A demoted cluster opens no primary. The last one stays down, or the source would doubt its stop.",
+        remedy: "run `matriarch cluster promote` at the source",
+        applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
+        action: { node in
+            if killUnarmed.applies(node) { return killUnarmed.action(node) }
+            if !node.isPrimaryOnRecord, startFrozen.applies(node) { return startFrozen.action(node) }
+            return .wait("the cluster is demoted, and waits for the promotion of its source")
+        })
+}
+
+/// What a leader has done towards a demotion in its term.
+struct DemotionRun: Sendable {
+    /// An older checkpoint is repeated.
+    private static let freshness = Duration.seconds(5)
+
+    private(set) var isCheckpointDue = false
+    private var checkpointedAt: Instant?
+    /// Since when the committed document has had the demotion.
+    private(set) var since: Instant?
+
+    func isCheckpointed(at now: Instant) -> Bool { checkpointedAt.map { now < $0 + Self.freshness } ?? false }
+
+    mutating func wantCheckpoint() { isCheckpointDue = true }
+
+    /// A checkpoint that failed only makes the stop longer.
+    mutating func checkpointEnded(at now: Instant) {
+        if isCheckpointDue { (isCheckpointDue, checkpointedAt) = (false, now) }
+    }
+
+    mutating func committed(_ document: ClusterDocument, at now: Instant) {
+        since = document.demotion == nil ? nil : since ?? now
+    }
+}
+
+extension ClusterDocument {
+    /// The demoted cluster as a standby cluster of `server`.
+    func following(_ server: SourceView.Server, by leader: MemberID, in term: Term) -> ClusterDocument {
+        var next = fulfillingOverride()
+        (next.source, next.demotion) = (demotion.map { StandbySource(login: $0) }, nil)
+        next.sourceSince = term
+        next.takeHistory(of: server, by: leader)
+        (next.durability.current, next.durability.next) = (Durability.SyncSet([]), nil)
+        (next.switchover, next.fullDisk, next.relays, next.cascades) = (nil, nil, [], [])
+        return next
+    }
+
+    /// The promotions in `former` that this history lacks, or whose timeline numbers it uses for others.
+    func branches(lostFrom former: ClusterDocument) -> [Lineage] {
+        let oldest = activeLineages.last?.timeline ?? 0
+        return former.lineages.filter { old in
+            let new = lineage(old.timeline)
+            return old.timeline > oldest && old.parent != nil
+                && (new?.parent != old.parent || new?.switchLSN != old.switchLSN)
+        }
+    }
+}
+
+extension Node {
+    /// The cluster was demoted, and follows its source.
+    var followsAfterDemotion: Bool { view.followsSource && document?.sourceSince != nil }
+
+    /// The login that is due for a look: that of the demotion, or that which a command wants tried.
+    fileprivate var askedSource: SourceLogin? {
+        guard let watch = leadership?.source, !view.followsSource else { return nil }
+        guard view.isDemoting else { return watch.isAsked ? watch.candidate : nil }
+        return watch.isDue(isStreaming: false, at: now) ? document?.demotion : nil
+    }
+
+    /// The source's primary, once a demoted cluster may follow it.
+    var promotedSource: SourceView.Server? {
+        guard view.isDemoting, let look = leadership?.source.last?.view, let server = look.server,
+            server.isPrimary, look.failure ?? objection(toDemotingFor: server) == nil
+        else { return nil }
+        return server
+    }
+
+    /// A later promotion in this term could not tell its own freeze and its own guard from the earlier ones.
+    fileprivate var hasUsedTerm: Bool {
+        max(view.primary?.epoch ?? 0, store.data.frozenTerm, fence.report?.highestDisarmed ?? 0) >= raft.term
+    }
+
+    /// Why the cluster's data can't go on from this server, now or after its promotion.
+    func objection(toDemotingFor server: SourceView.Server) -> String? {
+        guard let system = document?.systemIdentifier else { return nil }
+        guard server.systemIdentifier == system else {
+            return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
+        }
+        guard server.isPrimary, let ours = view.lineage, ours.timeline == server.position.timeline,
+            ours.parent == nil || ours.switchLSN == server.forks.last?.lsn
+        else { return nil }
+        return "it writes on this cluster's timeline, so it is this cluster's primary, or a copy that was "
+            + "started without a promotion"
+    }
+
+    /// Why a demoted cluster does not follow yet; nil before the first look.
+    var demotionFailure: String? {
+        guard let look = leadership?.source.last?.view else { return nil }
+        guard let server = look.server else { return look.silence }
+        let wait = server.isPrimary ? nil : "it is not promoted yet: run `matriarch cluster promote` there"
+        return objection(toDemotingFor: server) ?? look.failure ?? wait
+    }
+
+    /// Called with each committed document. What this member knew of its own primaries ends with them.
+    mutating func followDemotion(after former: ClusterDocument?) {
+        guard let former, let document, document.sourceSince != former.sourceSince else { return }
+        (archiving, slots) = (Archiving(), Slots(now: now))
+        switchover.forgetFinal()
+        let lost = document.branches(lostFrom: former)
+        guard !lost.isEmpty else { return }
+        var record = store.data
+        record.lostBranches = (record.lostBranches ?? []) + lost
+        write(record)
+    }
+}

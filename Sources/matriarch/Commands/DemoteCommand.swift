@@ -1,0 +1,50 @@
+import Control
+import Platform
+import Supervision
+
+/// `matriarch cluster demote`. The leader says `tryAgain` until the primary has stopped.
+struct DemoteCommand: Subcommand {
+    /// For a step that tells of no progress. An election and a shutdown take less.
+    private static let timeout = Duration.seconds(90)
+    private static let reminderInterval = Duration.seconds(10)
+
+    let conversation: Conversation
+
+    func run() -> ExitCode {
+        var arguments = invocation.arguments.filter { $0.key == .source }
+        do { arguments[.password] = try invocation[.passwordFile].map(PasswordFile.read) } catch {
+            return fail(.usage, "\(error)")
+        }
+        let plan = ask(arguments.merging([.dryRun: "true"]) { $1 }, ifLate: "nothing was changed")
+        guard let steps = plan.value else { return plan.failed() }
+        if invocation.has(.dryRun) {
+            conversation.show(.init(answer: steps, json: plan.json ?? []))
+            conversation.tell("Nothing was changed")
+            return .done
+        }
+        steps.lines.forEach(conversation.tell)
+        var reply = ask(arguments, ifLate: "the cluster may be demoted: repeat the command")
+        if invocation.wantsJSON { reply.value?.content.insert(contentsOf: steps.content, at: 0) }
+        return reply.then { answer in
+            if invocation.wantsJSON { StandardOutput.write(jsonOf: answer) }
+            answer.lines.forEach(conversation.tell)
+            conversation.tell("The cluster is demoted")
+            return .done
+        }
+    }
+
+    private func ask(_ arguments: Arguments, ifLate state: String) -> Conversation.Reply<CommandAnswer> {
+        var last = Conversation.Reply<CommandAnswer>(code: .tryAgain)
+        var (reminder, reasons) = (Deadline.after(Self.reminderInterval), Set<String?>())
+        let reply = Wait.run(Self.timeout, every: .milliseconds(20)) { wait in
+            last = conversation.ask(nil, arguments, as: CommandAnswer.self)
+            if reasons.insert(last.failure).inserted { wait.progress() }
+            if reminder.isPast, let reason = last.failure {
+                reminder = .after(Self.reminderInterval)
+                conversation.tell("INFO: " + reason)
+            }
+            return last.code == .tryAgain ? nil : last
+        }
+        return reply ?? .init(code: .tryAgain, failure: "\(last.failure ?? "no answer"); \(state)")
+    }
+}

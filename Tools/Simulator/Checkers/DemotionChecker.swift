@@ -1,0 +1,23 @@
+import Consensus
+import Supervision
+
+/// I38: the other site may be promoted at any moment after a demotion, so no member that knows of it makes a
+/// primary.
+struct DemotionChecker: Checker {
+    let name = "I38 demotion"
+    let sights: [Sight] = [.order, .arming]
+
+    mutating func observe(_ seen: Observation, in world: World) -> String? {
+        switch seen {
+        case .ordered(let machine, .promote), .ordered(let machine, .startPrimary):
+            guard machine.agent.node?.document?.refusesWrites == true else { return nil }
+            return "\(machine.id) makes a primary in a demoted cluster"
+        case .arming(let machine, let epoch, _):
+            guard machine.agent.node?.document?.refusesWrites == true, machine.guardian.epoch != epoch else {
+                return nil
+            }
+            return "\(machine.id) arms for term \(epoch) in a demoted cluster"
+        default: return nil
+        }
+    }
+}
