@@ -53,7 +53,7 @@ extension Rule {
     static let awaitSource = Rule(
         name: "await-source",
         why:
-            "A demoted cluster opens no primary. The last one stays down, or the source would doubt its stop.",
+            "A demoted cluster opens no primary. The last one stays down, so the source trusts its stop.",
         remedy: "run `matriarch cluster promote` at the source",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in

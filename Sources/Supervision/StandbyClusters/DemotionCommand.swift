@@ -109,8 +109,8 @@ extension Node {
         {
             warnings.append(
                 "the source takes writes already, and lacks those here since \(fork) "
-                    + "(\(fork.lsn.behind(end.lsn).byteSize) of WAL): they are given up, and each member keeps "
-                    + "that WAL in <data_directory>.diverged")
+                    + "(\(fork.lsn.behind(end.lsn).byteSize) of WAL): they are given up, and each member "
+                    + "keeps that WAL in <data_directory>.diverged")
         }
         if let names = slots.own?.logical.map(\.name), !names.isEmpty {
             let list = SlotList.abridged(names).joined(separator: ", ")
@@ -164,8 +164,8 @@ extension Node {
         else { return .tryAgain("\(primary) is stopping" + (told?.reason.map { ": \($0)" } ?? "")) }
         guard told?.role == MemberRole.none, let end = told?.position else {
             let warning =
-                "\(primary) did not shut down cleanly, so the source may lack the last commits, and refuses its "
-                + "promotion. Run `matriarch cluster promote --force` here, and demote this cluster again"
+                "\(primary) did not shut down cleanly, so the source may lack the last commits and refuse "
+                + "its promotion. Run `matriarch cluster promote --force` here, and demote this cluster again"
             return CommandAnswer(verdict: .accepted, content: [.warning(warning)])
         }
         let line = "\(primary) has shut down at \(end): now run `matriarch cluster promote` at the source"

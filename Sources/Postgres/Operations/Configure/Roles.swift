@@ -51,7 +51,7 @@ struct Roles {
         try setOperatorPassword(session, configuration, known)
     }
 
-    /// The former source may come back with diverged WAL. A role that may replicate can read all files anyway.
+    /// The former source may come back with diverged WAL. A role that replicates can read all files anyway.
     private func letRewind(_ role: String, _ session: Connection) {
         do {
             let question = "select rolreplication from pg_roles where rolname = $1"

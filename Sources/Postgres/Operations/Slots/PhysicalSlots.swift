@@ -46,8 +46,8 @@ struct PhysicalSlots {
         }
     }
 
-    /// Drops the slot through which the source followed this cluster before its promotion. The data says which
-    /// cluster writes it, so the slot of a third site stays.
+    /// Drops the slot through which the source followed this cluster before its promotion. The data says
+    /// which cluster writes it, so the slot of a third site stays.
     func dropSlotOfSource(_ session: Connection) throws {
         let question = """
             select slot_name from pg_replication_slots
