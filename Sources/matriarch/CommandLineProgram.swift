@@ -68,7 +68,6 @@ enum CommandLineProgram {
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
     ) -> ExitCode {
         let conversation = conversation(invocation, configuration)
-        let accounts = AccountCommand(conversation: conversation, configuration: configuration)
         return switch invocation.entry.id {
         case .status: StatusCommand(conversation: conversation).run()
         case .alarms: AlarmsCommand(conversation: conversation).run()
@@ -90,14 +89,9 @@ enum CommandLineProgram {
         case .configShow: ConfigCommand(conversation: conversation).show()
         case .configApply, .configExport: SettingsFileCommand(conversation: conversation).run()
         case .configSet, .configReset: ConfigCommand(conversation: conversation).change()
-        case .userList: accounts.listUsers()
-        case .userCreate: accounts.createUser()
-        case .userDrop: accounts.dropUser()
-        case .databaseList: accounts.listDatabases()
-        case .databaseCreate: accounts.createDatabase()
-        case .databaseDrop: accounts.dropDatabase()
-        case .attach: accounts.attach()
-        case .detach: accounts.detach()
+        case .userList, .userCreate, .userDrop, .databaseList, .databaseCreate, .databaseDrop, .attach,
+            .detach:
+            AccountCommand(conversation: conversation, configuration: configuration).run()
         case .accessSet: AccessCommand(conversation: conversation).set()
         case .accessShow: AccessCommand(conversation: conversation).show()
         case .accessCheck: AccessCommand(conversation: conversation).check()

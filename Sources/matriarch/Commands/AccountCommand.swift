@@ -55,6 +55,20 @@ struct AccountCommand: Subcommand {
         }
     }
 
+    func run() -> ExitCode {
+        switch invocation.entry.id {
+        case .userList: listUsers()
+        case .userCreate: createUser()
+        case .userDrop: dropUser()
+        case .databaseList: listDatabases()
+        case .databaseCreate: createDatabase()
+        case .databaseDrop: dropDatabase()
+        case .attach: attach()
+        case .detach: detach()
+        default: preconditionFailure("\(invocation.entry.name) is no command about accounts")
+        }
+    }
+
     // MARK: users
 
     func listUsers() -> ExitCode {

@@ -51,6 +51,8 @@ struct SourceSlot {
         view.hostsWithoutSlot.removeAll { $0 == host.server.host }
         let isNew = try make(on: host.session)
         guard let local, let own = local.position, local.gate == .open, !local.hasBacklog else { return }
+        // With nothing to send the trial would take its whole time, for which a promotion may wait.
+        guard own != host.server.position else { return }
         let slot = !isNew && host.session.version.has(.invalidSlotsStayInvalid) ? name : nil
         do throws(PostgresError) {
             try host.session.tryStreaming(from: own, slot: slot, until: .after(.milliseconds(500)))
