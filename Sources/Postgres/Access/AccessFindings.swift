@@ -68,10 +68,12 @@ extension PostgresInstance {
         }
     }
 
+    /// A standby cluster that streams moves its slot by itself.
     private func slotFindings(_ matcher: AccessMatcher) throws -> [Finding] {
         let statement = """
             select slot_name from pg_replication_slots
             where slot_type = 'physical' and not temporary and slot_name not like 'matriarch\\_%'
+                and not (active and starts_with(slot_name, '\(StandbySource.slotPrefix)'))
             order by 1 limit 20
             """
         return try matcher.query(statement).cells.map { row in

@@ -36,6 +36,10 @@ extension Node {
         marks.append(("open", now))
         // If Postgres died under this leader, the phases before its death are left out.
         var previous = leadership.primary.diedAt ?? leadership.lastHeard
+        // The leader of a standby cluster may have been elected months before its promotion.
+        if document?.formerSource != nil, cause(of: leadership) == .founded {
+            previous = max(previous, leadership.promotion.majorityFrozenAt ?? previous)
+        }
         var phases: [EventRecord.Phase] = []
         if leadership.primary.diedAt == nil, let closing = switchover.closing, closing.term + 1 == raft.term {
             phases = [

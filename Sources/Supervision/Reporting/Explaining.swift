@@ -13,6 +13,10 @@ extension Node {
         told.alarms = status.problems?.filter { $0.severity == .alarm }
         guard let document else { return told }
         told.members = document.members.map { candidate($0, document) }
+        for index in told.members.indices where view.refusesWrites {
+            told.members[index].canLead = false
+            told.members[index].reasons = ["none is promoted before `matriarch cluster promote`"]
+        }
         if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
         return told
     }

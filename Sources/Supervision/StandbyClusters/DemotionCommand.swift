@@ -138,7 +138,7 @@ extension Node {
         else { return .refused("this is a standby cluster already: standby_source names its source") }
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if dryRun {
-            let change = login == known ? "" : ", and takes this login for its source"
+            let change = login == known ? "" : ", and takes this login without trying it"
             return CommandAnswer(verdict: .accepted, lines: ["the cluster is demoted already\(change)"])
         }
         guard raft.canPropose else { return .tryAgain("a change of the cluster is being committed") }

@@ -45,7 +45,7 @@ extension Node {
         }
         let steps = [
             "the cluster leaves the source at \(end), and a member with that WAL is promoted",
-            "drop the slot \(document.sourceSlot) at the source if that runs again, and is not demoted",
+            "unless the source is demoted, drop the slot \(document.sourceSlot) there if it runs again",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }

@@ -81,7 +81,13 @@ extension RealPostgres {
                 try first.until("the first site makes a backup by itself", within: .seconds(240)) {
                     try backupCount(at: first) > backups && first.nodes[0].command("alarms").status == 0
                 }
-                #expect(!first.nodes.contains { $0.log().contains("no member has") })
+                for words in ["no member has", "changed by hand"] {
+                    #expect(!first.nodes.contains { $0.log().contains(words) }, "\(words)")
+                }
+                #expect(
+                    try first.nodes[0].command("events").output.contains("the standby cluster is promoted"))
+                #expect(try !first.nodes[0].command("doctor").output.contains("on this member only"))
+                #expect(try second.nodes[0].command("explain").output.contains("none is promoted before"))
                 writer.stop()
                 #expect(try writer.count > 0 && writer.lost(readingFrom: entrances[0]).isEmpty)
                 #expect(try SteadyLoad.booksBalance(at: entrances[0]))

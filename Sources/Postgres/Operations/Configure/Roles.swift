@@ -41,13 +41,10 @@ struct Roles {
     func reconcileRoles(_ session: Connection, _ configuration: ManagedConfiguration) throws {
         context.verified.note(configuration.credentials)
         let known = try attributes(of: configuration.credentials, session)
-        try reconcileOwnRoles(session, configuration.credentials, known)
         let marker = known[configuration.credentials.adminRole]?.comment
-        if let role = configuration.formerSourceRole,
-            RoleMarker.cluster(in: marker) != configuration.clusterID
-        {
-            letRewind(role, session)
-        }
+        let isFirstPrimary = RoleMarker.cluster(in: marker) != configuration.clusterID
+        try reconcileOwnRoles(session, configuration.credentials, known, wereOthers: isFirstPrimary)
+        if isFirstPrimary, let role = configuration.formerSourceRole { letRewind(role, session) }
         try setOperatorPassword(session, configuration, known)
     }
 
@@ -65,9 +62,10 @@ struct Roles {
         try reconcileOwnRoles(session, credentials, try attributes(of: credentials, session))
     }
 
-    private func reconcileOwnRoles(_ session: Connection, _ credentials: Credentials, _ known: [String: Role])
-        throws
-    {
+    /// - Parameter wereOthers: another site has written the data, and has set its own passwords.
+    private func reconcileOwnRoles(
+        _ session: Connection, _ credentials: Credentials, _ known: [String: Role], wereOthers: Bool = false
+    ) throws {
         try reconcile(credentials.adminRole, known, superuser: true, session)
         try reconcile(credentials.replicationRole, known, superuser: false, session)
         var failure: String?
@@ -82,7 +80,7 @@ struct Roles {
                 + "privilege: \(error)"
         }
         context.note(failure, ifNewAbout: "rights")
-        try reconcileReplicationPassword(session, credentials)
+        try reconcileReplicationPassword(session, credentials, wasOthers: wereOthers)
     }
 
     private struct Role {
@@ -143,7 +141,9 @@ struct Roles {
         }
     }
 
-    private func reconcileReplicationPassword(_ session: Connection, _ credentials: Credentials) throws {
+    private func reconcileReplicationPassword(
+        _ session: Connection, _ credentials: Credentials, wasOthers: Bool
+    ) throws {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
         let role = credentials.replicationRole
@@ -153,7 +153,7 @@ struct Roles {
         if worked == false {
             let verifier = try session.verifier(of: credentials.replicationPassword, for: role)
             try alter(session, "alter role %I password %L", [role, verifier])
-            if context.verified.hasWorked(found) {
+            if !wasOthers, context.verified.hasWorked(found) {
                 context.note(
                     "the password of \(role) was changed by hand: the cluster's password is restored")
             }
