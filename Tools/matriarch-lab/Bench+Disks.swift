@@ -30,12 +30,16 @@ extension Bench {
 
     /// Begins with the last record that finds room.
     private func fill(_ cluster: Cluster, _ node: ClusterNode) throws -> Moment {
-        try disk(of: node).fill(leaving: Bench.left << 10)
         let session = try Session(node.database, within: .seconds(5))
         let record = "select pg_logical_emit_message(false, 'junk', repeat('x', 1000000))"
-        while true {
-            let start = Moment.current
-            guard (try? session.run(record, within: .seconds(30))) != nil else { return start }
+        // The agent makes room by keeping less WAL, which may be enough for ever.
+        for _ in 1...20 {
+            try disk(of: node).fill(leaving: Bench.left << 10)
+            for _ in 1...200 {
+                let start = Moment.current
+                guard (try? session.run(record, within: .seconds(30))) != nil else { return start }
+            }
         }
+        throw LabError("the disk of \(node.name) does not fill")
     }
 }
