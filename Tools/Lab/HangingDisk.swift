@@ -96,9 +96,10 @@ public struct HangingDisk: Sendable {
     /// Leaves at most so much room and takes the rest; `makeRoom` gives it back.
     public func fill(leaving kilobytes: Int) throws {
         let free = try Files.freeBytes(at: path) >> 10
-        let taken = max(0, Int(free) - kilobytes)
+        let taken = max(1, Int(free) - kilobytes)
+        let before = Files.exists(filler) ? try Tool.run(["stat", "--printf=%s", filler]) : "0"
         let outcome = try Tool.attempt(
-            ["fallocate", "-l", "\(taken)K", filler], environment: ["LC_ALL": "C"])
+            ["fallocate", "-o", before, "-l", "\(taken)K", filler], environment: ["LC_ALL": "C"])
         // The node's own writes may take room meanwhile; the filler then keeps all that it got.
         guard outcome.status == 0 || outcome.error.contains("No space left on device") else {
             throw LabError("\(path) can't be filled: \(outcome.error)")
