@@ -19,13 +19,14 @@ extension CommandTable {
                 The leader logs in at the source, which must be a standby of this cluster that has caught up,
                 or must have been promoted. The primary then shuts down, and none opens here again, also after
                 a reboot. Run `matriarch cluster promote` at the source next. This cluster then follows it,
-                with its own data, access rules and settings. WAL that the source lacks is kept, and the data
-                is rewound. In a cluster that is demoted already, the command changes the login.
+                with its own data, access rules and settings. Writes that the source lacks are given up, and
+                up to 1 GB of their WAL is kept. At a terminal the command asks after any warning. In a
+                cluster that is demoted already, it changes the login.
                 """,
             flags: [
                 CommandFlag(.source, "CONNINFO", help: "all hosts of the other site, as in standby_source"),
                 CommandFlag(.passwordFile, "FILE", help: "its one line is the password there; - for stdin"),
-                dryRun,
+                dryRun, CommandFlag(.yes, help: "do not ask at a terminal"),
             ], place: .leader),
         CommandEntry(
             id: .adopt, summary: "Take over the data directory of a primary or a standby.",

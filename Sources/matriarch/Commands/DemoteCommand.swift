@@ -22,7 +22,10 @@ struct DemoteCommand: Subcommand {
             conversation.tell("Nothing was changed")
             return .done
         }
-        steps.lines.forEach(conversation.tell)
+        // Given at the wrong site, the command gives up the writes that were meant to stay.
+        let asks = StandardInput.isTerminal && !steps.warnings.isEmpty
+        if !asks { steps.lines.forEach(conversation.tell) }
+        guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }
         var reply = ask(arguments, ifLate: "the cluster may be demoted: repeat the command")
         if invocation.wantsJSON { reply.value?.content.insert(contentsOf: steps.content, at: 0) }
         return reply.then { answer in
