@@ -413,6 +413,7 @@ public struct Node: Sendable {
         case .clients: sessionMove?.began(at: now)
         case .stop:
             if restOfDrain != nil { switchover.stopBegan(at: now) }
+            if restartsToDropSlots { slots.stoppingToDrop(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.
@@ -457,6 +458,7 @@ public struct Node: Sendable {
             alarms.hurry()
         case .checkpoint(let successor, _): concludeCheckpoint(job, forSuccessor: successor != nil, outcome)
         case .clients(let step):
+            if step == .endIdle { leadership?.demotion.ended(.endIdle, at: now) }
             if !isUnwanted { changeSessionMove { $0.finished(step, slots: outcome.freeSlots) } }
         case .clone(let plan): concludeClone(plan, outcome)
         case .rewind: concludeRewind(outcome)

@@ -24,7 +24,7 @@ extension Rule {
         rollBackVersion, undoUpgrade, tidyUpgrade, relink, awaitUpgrade, stopOtherSystem, install,
         leaveToOwnSystem, keepReserve, cloneOtherSystem,
         // A demoted cluster stops its primary, and waits for the promotion of its source.
-        stopForDemotion, beginFollowing, askSource, awaitSource, demotionCheckpoint,
+        stopForDemotion, beginFollowing, askSource, awaitSource, demotionCheckpoint, demotionEndIdle,
         // The leader of a standby cluster keeps up with the source.
         passSourceOn, recordSource, surveySource, configureHead,
         // Bootstrap, and data that does not belong to the cluster.

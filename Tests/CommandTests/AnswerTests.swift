@@ -93,10 +93,7 @@ extension BadInput {
             }
             let plan = try asked.command("member", "remove", gone.name, "--dry-run")
             #expect(plan.status == 0 && plan.output.hasSuffix("Nothing was changed\n"), "\(plan.error)")
-            // `script` gives the command a terminal, on which the input ends at once.
-            let terminal = ["sh", "-c", #"exec script -qec "$*" /dev/null </dev/null"#, "sh"]
-            let question = try asked.run(
-                terminal + [cluster.programs["matriarch"], "member", "remove", gone.name])
+            let question = try asked.commandAtTerminal(["member", "remove", gone.name])
             #expect(
                 question.status == 1 && question.output.contains("ends automatic failover"), "\(question)")
             #expect(try !primary.command("events", "--all").output.contains("member-leaving"))

@@ -8,12 +8,14 @@ import Testing
 @Suite struct DemotionTests {
     typealias Loss = StandbyClusterTests.Loss
 
-    enum Phase: CaseIterable { case checkpoint, proposed, stopping, stopped, promoted, recorded }
+    enum Phase: CaseIterable { case checkpoint, endingIdle, proposed, stopping, stopped, promoted, recorded }
 
     private static let members: [MemberID] = ["a", "b", "c"]
 
-    private func twoSites(seed: UInt64 = 1) throws -> (cluster: Cluster, primary: MemberID) {
-        let cluster = Cluster(3, seed: seed) { ($0.synchronousMode, $0.suspendsPrimary) = (.automatic, true) }
+    private func twoSites(seed: UInt64 = 1, idle: Int = 0) throws -> (cluster: Cluster, primary: MemberID) {
+        let cluster = Cluster(3, seed: seed) {
+            ($0.synchronousMode, $0.suspendsPrimary, $0.idleSessions) = (.automatic, true, idle)
+        }
         expectWhole(cluster, within: .seconds(120))
         return (cluster, try followedPrimary(cluster))
     }
@@ -139,6 +141,7 @@ import Testing
         }
         switch phase {
         case .checkpoint: ask { _ in reason?.contains("checkpoint") == true }
+        case .endingIdle: ask { _ in reason?.contains("idle sessions") == true }
         case .proposed: ask { _ in reason == "the demotion is being committed" }
         case .stopping: ask { $0.document(of: primary)?.demotion != nil }
         case .stopped, .promoted, .recorded:
@@ -153,7 +156,8 @@ import Testing
 
     private func survive(_ loss: Loss, in phase: Phase, strikesPrimary: Bool, after milliseconds: Int) throws
     {
-        let (cluster, primary) = try twoSites(seed: UInt64(milliseconds + 1))
+        let (cluster, primary) = try twoSites(
+            seed: UInt64(milliseconds + 1), idle: phase == .endingIdle ? 3000 : 0)
         let clones = cluster.clones
         reach(phase, cluster, primary)
         cluster.run(for: .milliseconds(milliseconds))

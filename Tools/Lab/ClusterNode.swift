@@ -242,6 +242,12 @@ public final class ClusterNode: Sendable {
         try run([programs["matriarch"]] + words, within: limit)
     }
 
+    /// As `command`, at a terminal whose input ends at once.
+    public func commandAtTerminal(_ words: [String]) throws -> Tool.Outcome {
+        let line = ([programs["matriarch"]] + words).map(\.shellWord).joined(separator: " ")
+        return try run(["sh", "-c", #"exec script -qec "$0" /dev/null </dev/null"#, line])
+    }
+
     /// As `command`, for one that reads the node's files where those are on its `volume`.
     public func commandWithVolume(_ words: [String], within limit: Duration) throws -> Tool.Outcome {
         try runWithVolume([programs["matriarch"]] + words + ["--config", configurationPath], within: limit)

@@ -413,6 +413,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             Stage(
                 "sites",
                 tests=tagged("sites"),
+                without=tagged("failoverSlots"),
                 after=(*ALL_BUILT, "rivals", "seaweedfs", "fetch 18"),
                 share=3,
             ),

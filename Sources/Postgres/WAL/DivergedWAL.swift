@@ -8,8 +8,6 @@ struct DivergedWAL {
     let instance: PostgresInstance
     let segmentBytes: UInt64
 
-    /// The limit for one saved range of WAL. The segments nearest to the fork are kept.
-    static let limitBytes: UInt64 = 1 << 30
     /// The limit of saved ranges. The oldest is removed first.
     static let limitCount = 8
     /// The disk space that must stay free.
@@ -28,7 +26,7 @@ struct DivergedWAL {
         if changesNoData(divergence, in: names) {
             return "the WAL of \(member) past the change of timeline changed no data, and is not kept"
         }
-        let kept = Array(names.prefix(Int(Self.limitBytes / segmentBytes)))
+        let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
             return "there is no room to keep the \(bytes.byteSize) of diverged WAL: \(divergence)"

@@ -210,8 +210,8 @@ extension Node {
             lines += [
                 "\(names(gone)) may still run, cut off from here: a primary among them takes writes until "
                     + "its lease ends, or while it hears a majority of \(names(document.voters.all))",
-                "a member that comes back rejoins as a new member; what it alone had written is "
-                    + "set aside in <data_directory>.diverged/",
+                "a member that comes back rejoins as a new member; what it alone had written is set aside "
+                    + "in <data_directory>.diverged/, up to \(Divergence.keptBytes.byteSize) of WAL",
             ]
         }
         return lines

@@ -14,6 +14,9 @@ public enum Standing: Hashable, Sendable {
 
 /// WAL that has diverged from the cluster's history (protocol: Rejoining).
 public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
+    /// A member saves this much of it, from the fork on.
+    public static let keptBytes: UInt64 = 1 << 30
+
     /// The last position that is part of the history.
     public var fork: Position
     /// The end of the diverged WAL.

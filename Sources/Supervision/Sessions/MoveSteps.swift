@@ -56,7 +56,7 @@ extension Node {
     mutating func concludeCheckpoint(_ job: Job, forSuccessor: Bool, _ outcome: PostgresOutcome) {
         leadership?.primary.checkpointEnded(succeeded: outcome.result == .done)
         requests.checkpointEnded(begun: job.since)
-        leadership?.demotion.checkpointEnded(at: now)
+        leadership?.demotion.ended(.checkpoint, idleSessions: outcome.idleSessions, at: now)
         if forSuccessor, !job.isCancelled {
             switchover.checkpointEnded(
                 shortest: outcome.checkpointTime, position: outcome.report.position?.lsn, at: now)

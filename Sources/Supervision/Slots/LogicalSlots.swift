@@ -142,8 +142,8 @@ public struct SlotCare: Hashable, Codable, Sendable {
     public var archiveHold: ArchiveHold?
     /// This standby leads a standby cluster, and tells where its WAL begins as a primary does.
     public var findsOldestWAL = false
-    /// The source has followed this cluster before, and its slot of that time may be left here.
-    public var dropsSlotOfSource = false
+    /// The source has followed this cluster before. Its slot of that time is dropped, and none is synced.
+    public var isDemoted = false
 
     public init(_ physical: [SlotGoal]) { self.physical = physical }
 }

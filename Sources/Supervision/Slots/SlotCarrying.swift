@@ -13,7 +13,7 @@ extension Rule {
     static let loadSlots = Rule(
         name: "load-slots",
         why: "Postgres is restarted, because it reads copied slots from disk only at startup.",
-        applies: { $0.mayLoadSlots && !$0.slots.fetched.isEmpty },
+        applies: { $0.mayLoadSlots && !$0.slots.fetched.isEmpty || $0.restartsToDropSlots },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 }
 
@@ -101,6 +101,14 @@ extension Node {
             && document?.isUpgradeUndecided != true && !isReplayPaused
     }
 
+    /// Postgres drops no synced slot on a standby. A start without synchronization removes that mark.
+    var restartsToDropSlots: Bool {
+        guard followsAfterDemotion, let own = slots.own, own.syncsSlots != true, now >= slots.nextFetch,
+            postgres.report?.streaming == true, jobs.background == nil, !isPaused, !isReplayPaused
+        else { return false }
+        return own.logical.contains { $0.isSynced == true }
+    }
+
     /// The work of the next round, by the primary's last slot list and the last local round.
     var slotCare: SlotCare {
         var care = SlotCare(slotGoals)
@@ -109,7 +117,7 @@ extension Node {
         care.findsOldestWAL = headsStandbyCluster
         if followsAfterDemotion {
             // By feedback, slots that nobody advances would hold back the vacuum of the site that writes.
-            (care.drop, care.dropsSlotOfSource) = (slots.own?.droppableCopies ?? [], true)
+            (care.drop, care.isDemoted) = (slots.own?.droppableCopies ?? [], true)
             return care
         }
         guard let theirs = heardSlots, let era = theirs.report.era, let own = slots.own else { return care }

@@ -114,6 +114,8 @@ struct Slots: Sendable {
         nextFetch = now + (succeeded ? Self.loadInterval : Self.refetchInterval)
     }
 
+    mutating func stoppingToDrop(at now: Instant) { nextFetch = now + Self.loadInterval }
+
     // MARK: the primary's list
 
     mutating func heard(_ beacon: Beacon) {

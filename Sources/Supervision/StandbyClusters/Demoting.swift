@@ -6,10 +6,12 @@ import Consensus
 extension Rule {
     static let demotionCheckpoint = Rule(
         name: "demotion-checkpoint", why: "A checkpoint before a demotion keeps the shutdown short.",
-        applies: {
-            $0.leadership?.demotion.isCheckpointDue == true && $0.jobs.checkpoint == nil && $0.isOpen
-        },
+        applies: { $0.dueDemotionStep == .checkpoint },
         action: { .order(.checkpoint(successor: $0.foreignStandby?.name)) })
+
+    static let demotionEndIdle = Rule(
+        name: "demotion-end-idle", why: "A shutdown would wait for the exit of each idle session.",
+        applies: { $0.dueDemotionStep == .endIdle }, action: { _ in .order(.clients(.endIdle)) })
 
     static let stopForDemotion = Rule(
         name: "stop-for-demotion", why: "A clean shutdown sends all remaining WAL to the other site.",
@@ -65,21 +67,36 @@ extension Rule {
 
 /// What a leader has done towards a demotion in its term.
 struct DemotionRun: Sendable {
+    /// What shortens the stop, and how the command tells of it.
+    enum Step: String {
+        case checkpoint = "a checkpoint runs while clients write"
+        case endIdle = "idle sessions end while clients write"
+    }
+
     /// An older checkpoint is repeated.
     private static let freshness = Duration.seconds(5)
 
-    private(set) var isCheckpointDue = false
-    private var checkpointedAt: Instant?
+    private(set) var due: Step?
+    private var last: (step: Step, endedAt: Instant)?
+    private var isCrowded = false
     /// Since when the committed document has had the demotion.
     private(set) var since: Instant?
 
-    func isCheckpointed(at now: Instant) -> Bool { checkpointedAt.map { now < $0 + Self.freshness } ?? false }
+    /// Nil when the primary may stop.
+    func nextStep(at now: Instant) -> Step? {
+        guard let last, last.step == .checkpoint, now < last.endedAt + Self.freshness else {
+            return .checkpoint
+        }
+        return isCrowded ? .endIdle : nil
+    }
 
-    mutating func wantCheckpoint() { isCheckpointDue = true }
+    mutating func want(_ step: Step) { due = step }
 
-    /// A checkpoint that failed only makes the stop longer.
-    mutating func checkpointEnded(at now: Instant) {
-        if isCheckpointDue { (isCheckpointDue, checkpointedAt) = (false, now) }
+    /// A step that failed only makes the stop longer. Idle sessions end once, since a pool may replace them.
+    mutating func ended(_ step: Step, idleSessions: Int = 0, at now: Instant) {
+        guard due == step else { return }
+        isCrowded = idleSessions >= SessionMove.crowd && last?.step != .endIdle
+        (due, last) = (nil, (step, now))
     }
 
     mutating func committed(_ document: ClusterDocument, at now: Instant) {
@@ -113,6 +130,10 @@ extension ClusterDocument {
 extension Node {
     /// The cluster was demoted, and follows its source.
     var followsAfterDemotion: Bool { view.followsSource && document?.sourceSince != nil }
+
+    fileprivate var dueDemotionStep: DemotionRun.Step? {
+        leadership?.demotion.due.flatMap { jobs.checkpoint == nil && isOpen ? $0 : nil }
+    }
 
     /// The login that is due for a look: that of the demotion, or that which a command wants tried.
     fileprivate var askedSource: SourceLogin? {

@@ -32,9 +32,9 @@ extension Node {
             return .refused("the source \(server.host) could not take over: \(why)")
         }
         if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, document)) }
-        if isOpen, !server.isPrimary, leadership?.demotion.isCheckpointed(at: sourceLookBegan) == false {
-            leadership?.demotion.wantCheckpoint()
-            return .tryAgain("a checkpoint runs while clients write")
+        if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
+            leadership?.demotion.want(step)
+            return .tryAgain(step.rawValue)
         }
         var next = document
         (next.demotion, next.scheduled) = (login, [])
@@ -67,9 +67,9 @@ extension Node {
         if isOpen, let reason = changesBlocked(document) { return reason }
         guard raft.canPropose else { return "another change of the cluster is being committed" }
         if let job = jobs.checkpoint, job.order.kind == .checkpoint {
-            return "a checkpoint runs while clients write" + (job.progress.map { ": \($0)" } ?? "")
+            return DemotionRun.Step.checkpoint.rawValue + (job.progress.map { ": \($0)" } ?? "")
         }
-        return nil
+        return leadership?.demotion.due == .endIdle && isOpen ? DemotionRun.Step.endIdle.rawValue : nil
     }
 
     /// Whether a source that is not promoted yet will get a shutdown that it trusts, or no primary may open.
@@ -110,7 +110,8 @@ extension Node {
             warnings.append(
                 "the source takes writes already, and lacks those here since \(fork) "
                     + "(\(fork.lsn.behind(end.lsn).byteSize) of WAL): they are given up, and each member "
-                    + "keeps that WAL in <data_directory>.diverged")
+                    + "keeps at most \(Divergence.keptBytes.byteSize) of that WAL in "
+                    + "<data_directory>.diverged")
         }
         if let names = slots.own?.logical.map(\.name), !names.isEmpty {
             let list = SlotList.abridged(names).joined(separator: ", ")

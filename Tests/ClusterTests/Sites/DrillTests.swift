@@ -130,6 +130,49 @@ extension RealPostgres {
             }
         }
 
+        @Test("Idle sessions end before writes stop", arguments: ["close", "keep"])
+        func idleSessions(_ mode: String) throws {
+            try withSites(nodes: 1) { sites in
+                let node = sites.first.nodes[0]
+                try node.order("config", "set", "proxy_sessions=\(mode)")
+                let idle = try (0..<60).map { _ in try Session(node.entrance, within: .seconds(10)) }
+                try withExtendedLifetime(idle) { try sites.move(from: sites.first) }
+                let log = node.log()
+                let stop = try #require(log.firstRange(of: "event=cluster-demoted "))
+                #expect(log[..<stop.lowerBound].ranges(of: "due to administrator command").count >= 60)
+            }
+        }
+
+        @Test(
+            "Slots that Postgres has synced are dropped too", .tags(.failoverSlots),
+            .enabled(if: ChosenPostgres.major >= 17, "Postgres syncs slots from 17 on"))
+        func syncedSlots() throws {
+            try withSites(nodes: 3) { sites in
+                let first = sites.first
+                func until(_ question: String, is answer: String, on nodes: [ClusterNode]) throws {
+                    try first.until("\(question): \(answer)", within: .seconds(180)) {
+                        nodes.allSatisfy { (try? $0.value(question)) == answer }
+                    }
+                }
+                try first.primary().order("config", "set", "wal_level=logical", "hot_standby_feedback=on")
+                try first.primary().order("restart", "--rolling", within: .seconds(180))
+                try first.primary().order("config", "set", "sync_replication_slots=on")
+                _ = try first.primary().value(
+                    "select pg_create_logical_replication_slot('cdc', 'pgoutput', failover => true)")
+                try until(
+                    Self.foreignSlots + " and synced and not temporary", is: "1",
+                    on: first.others(than: try first.primary()))
+                try sites.move(from: first)
+                try until(Self.foreignSlots, is: "0", on: first.nodes)
+                try until(
+                    "select count(catalog_xmin) from pg_replication_slots", is: "0",
+                    on: [try sites.second.primary()])
+                try untilMoved(from: first, sites)
+                try sites.move(from: sites.second)
+                try until("show sync_replication_slots", is: "on", on: first.nodes)
+            }
+        }
+
         @Test("After a forced promotion the old site is rewound, and keeps its diverged WAL")
         func afterForce() throws {
             try withSites(nodes: 3) { sites in
@@ -141,6 +184,10 @@ extension RealPostgres {
                 for node in first.nodes { try node.returnPower() }
                 try first.until(.writable, within: Arena.timeout)
                 let clones = count("clone", at: first)
+
+                let question = try first.nodes[0].commandAtTerminal(try sites.demotion(of: first))
+                #expect(question.status == 1 && question.output.contains("keeps at most 1"), "\(question)")
+                #expect(count("cluster-demoted", at: first) == 0)
 
                 let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
                 #expect("\(told)".contains("they are given up"), "\(told)")

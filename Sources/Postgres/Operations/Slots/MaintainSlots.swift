@@ -21,11 +21,11 @@ struct MaintainSlots {
         }
         do {
             SlotSettings(context: context).maintainSlotSettings(
-                session, standbys: isStandby ? nil : care.standbys)
+                session, standbys: isStandby ? nil : care.standbys, isDemoted: care.isDemoted)
             if isStandby {
                 // Another primary may set a newer password, which a promotion must not take back.
                 context.verified.forgetCredentials()
-                if care.dropsSlotOfSource { try PhysicalSlots(context: context).dropSlotOfSource(session) }
+                if care.isDemoted { try PhysicalSlots(context: context).dropSlotOfSource(session) }
                 try SlotCopies(context: context).maintainSlotCopies(session, care)
             } else if let credentials = context.verified.credentials {
                 // A password that was changed by hand would keep new connections out.

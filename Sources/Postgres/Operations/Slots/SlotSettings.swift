@@ -9,6 +9,7 @@ struct SlotSettings {
 
     private static let standbySlots = "synchronized_standby_slots"
     private static let idleTimeout = "idle_replication_slot_timeout"
+    private static let synchronization = "sync_replication_slots"
     private static let feedback = "hot_standby_feedback"
     /// The time for the walreceiver to read its settings and tell the primary. Nothing here shows that it
     /// has; if it has not, the rules ask again.
@@ -17,7 +18,7 @@ struct SlotSettings {
     /// A failure is reported once, and does not keep the round from the slots themselves.
     ///
     /// - Parameter standbys: those that stream from this primary; nil on a standby.
-    func maintainSlotSettings(_ session: Connection, standbys: [SlotCare.Standby]?) {
+    func maintainSlotSettings(_ session: Connection, standbys: [SlotCare.Standby]?, isDemoted: Bool) {
         var failure: String?
         do {
             let hasCopies = try standbys == nil && !SlotRecord.read(instance).copies.isEmpty
@@ -26,6 +27,7 @@ struct SlotSettings {
             try overrides.restore(Self.feedback)
             // A copy is idle whenever its consumer has nothing new to confirm.
             try overrides.adapt(Self.idleTimeout, off: "0") { hasCopies ? "0" : $0 }
+            try overrides.adapt(Self.synchronization, off: "off") { isDemoted ? "off" : $0 }
             let change = try overrides.adapt(Self.standbySlots, off: "") { requested in
                 let present = try session.query(
                     "select slot_name from pg_replication_slots where slot_type = 'physical'",
