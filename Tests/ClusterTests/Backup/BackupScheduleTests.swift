@@ -46,7 +46,10 @@ extension RealPostgres {
             }
             try FileManager.default.removeItem(
                 atPath: try #require(try cluster.repositoryFiles("\(lost)-*").first))
-            #expect(try BackupList(on: standby).gap?.contains(lost) == true)
+            // Until the primary's agent has seen it archived, the segment may still be on its way.
+            try cluster.until("the list names the gap") {
+                try BackupList(on: standby).gap?.contains(lost) == true
+            }
             try cluster.until("the gap is an alarm") { primary.log().contains("event=archive-gap") }
             try cluster.until("a new backup has closed it", within: Arena.timeout) {
                 try primary.log().ranges(of: "is complete").count >= 3 && standby.shows("archive_gap", 0)
