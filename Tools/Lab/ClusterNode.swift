@@ -245,7 +245,8 @@ public final class ClusterNode: Sendable {
     /// As `command`, at a terminal whose input ends at once.
     public func commandAtTerminal(_ words: [String]) throws -> Tool.Outcome {
         let line = ([programs["matriarch"]] + words).map(\.shellWord).joined(separator: " ")
-        return try run(["sh", "-c", #"exec script -qec "$0" /dev/null </dev/null"#, line])
+        // `run` appends the option for the configuration.
+        return try run(["sh", "-c", #"exec script -qec "$0 $*" /dev/null </dev/null"#, line])
     }
 
     /// As `command`, for one that reads the node's files where those are on its `volume`.
