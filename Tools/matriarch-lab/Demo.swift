@@ -169,7 +169,8 @@ final class Demo {
     /// What to type, ready to be copied.
     private func commands(_ cluster: Cluster) -> [String] {
         let (node, other) = (cluster.nodes[0], cluster.nodes[1])
-        let run = Machine.isRoot ? "setpriv --reuid=postgres --regid=postgres --init-groups " : ""
+        // With root's HOME, libpq can't look for a client certificate, and goes on without TLS.
+        let run = Machine.isRoot ? "setpriv --reuid=postgres --regid=postgres --init-groups --reset-env " : ""
         let ours = ["status --watch", "switchover", "events --follow"].map {
             "\(run)\(cluster.programs["matriarch"]) \($0) --config \(node.configurationPath)"
         }
