@@ -77,7 +77,10 @@ extension RealPostgres {
                 }
                 withExtendedLifetime(batch) {}
                 try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
-                #expect(others[0].log().contains("Postgres refuses connections until it receives more"))
+                // The failover need not wait for this, since the end of WAL in its files counts.
+                try cluster.until("its agent has read where its WAL ends", within: Arena.timeout) {
+                    others[0].log().contains("Postgres refuses connections until it receives more")
+                }
                 try primary.returnPower()
                 try cluster.until(cluster.isSettled, within: Arena.timeout)
                 try trial.expectNothingLost()
