@@ -13,6 +13,7 @@ struct OperationContext {
     var catalogArchives: CatalogArchiveSource?
     /// See `PostgresExecutor.listenerMark`.
     var listenerMark: String?
+    var renewal = LoginRenewal()
 
     var gate: Gate { Gate(instance: instance) }
     var settings: ManagedSettings { ManagedSettings(instance: instance) }
@@ -35,7 +36,7 @@ struct OperationContext {
 
     /// Opens a session as the replication role on the source of a clone or a rewind.
     func openSession(at source: Upstream) throws(PostgresError) -> Connection {
-        try source.session(from: instance, until: .after(.seconds(15)))
+        try renewal.current(source, from: instance).session(from: instance, until: .after(.seconds(15)))
     }
 
     func note(_ text: String) {

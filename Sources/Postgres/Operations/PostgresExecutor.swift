@@ -19,7 +19,8 @@ public final class PostgresExecutor {
     private let archive: OperationLane
     private let upgrade: OperationLane
     private let verified = Verified()
-    private var running: [JobID: Cancellation] = [:]
+    private var running: [JobID: (cancellation: Cancellation, renewal: LoginRenewal)] = [:]
+    private var login: MemberLogin?
     /// The running operations that change what Postgres reports.
     private var changing: Set<JobID> = [] { didSet { poller.yield(!changing.isEmpty) } }
     /// Ends the `LeftoverWAL` that may be running.
@@ -53,8 +54,8 @@ public final class PostgresExecutor {
         _ job: JobID, _ order: PostgresOrder, messages: @escaping (OperationMessage) -> Void,
         completion: @escaping (PostgresOutcome) -> Void
     ) {
-        let cancellation = Cancellation()
-        running[job] = cancellation
+        let (cancellation, renewal) = (Cancellation(), LoginRenewal())
+        running[job] = (cancellation, renewal)
         let forwarder = Forwarder<OperationMessage>(loop: loop) { [weak self] message in
             if self?.running[job] != nil { messages(message) }
         }
@@ -76,7 +77,7 @@ public final class PostgresExecutor {
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified,
                 cancellation: cancellation, tell: { forwarder.post($0) }, statusQuery: lane.statusQuery,
-                catalogArchives: catalogArchives, listenerMark: listenerMark)
+                catalogArchives: catalogArchives, listenerMark: listenerMark, renewal: renewal)
             defer { if !lane.keepsSession { lane.statusQuery.disconnect() } }
             return context.outcome(of: order)
         }
@@ -149,11 +150,18 @@ public final class PostgresExecutor {
 
     /// Asks a running operation to end as soon as it can. Its completion says that it was cancelled, or that
     /// it had finished.
-    public func cancel(_ job: JobID) { running[job]?.cancel() }
+    public func cancel(_ job: JobID) { running[job]?.cancellation.cancel() }
+
+    /// Takes the login of the committed document, which the running operations may be older than.
+    public func follow(_ newest: MemberLogin) {
+        guard newest != login else { return }
+        login = newest
+        for operation in running.values { operation.renewal.renew(newest) }
+    }
 
     /// Lets running operations finish (a clone is cancelled) and ends the threads.
     public func stop() {
-        for cancellation in running.values { cancellation.cancel() }
+        for operation in running.values { operation.cancellation.cancel() }
         rest.cancel()
         for lane in [foreground, background, checkpoints, archive, upgrade] { lane.thread.stop() }
     }

@@ -12,6 +12,7 @@ struct WALFetcher {
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
     var cancellation = Cancellation()
+    var renewal = LoginRenewal()
     /// A login with TLS and SCRAM takes longer than a segment.
     private let sessions = Sessions()
 
@@ -71,7 +72,8 @@ struct WALFetcher {
 
     private func session(at source: Upstream) throws -> Connection {
         if let kept = sessions.kept[source.member], !kept.isBroken { return kept }
-        let session = try source.session(from: instance, until: .after(Self.timeout))
+        let current = renewal.current(source, from: instance)
+        let session = try current.session(from: instance, until: .after(Self.timeout))
         sessions.kept[source.member] = session
         return session
     }

@@ -132,18 +132,11 @@ extension ClusterDocument {
     func upstream(for member: Member, named name: String, from source: Member, on timeline: Timeline)
         -> Upstream
     {
-        let credentials = workingCredentials
-        var upstream = Upstream(
+        let login = memberLogin
+        return Upstream(
             member: source.id, address: source.address, port: source.postgresPort, applicationName: name,
-            slot: member.slotName, role: credentials.replicationRole,
-            password: credentials.replicationPassword, timeline: timeline)
-        upstream.isBorrowed = self.source != nil
-        guard let security else { return upstream }
-        upstream.formerPasswords = security.formerReplicationPasswords
-        if security.tls.isUsed {
-            upstream.tls = Upstream.TLS(
-                keys: security.keys, isOwnCertificate: security.ownCertificates.contains(source.id))
-        }
-        return upstream
+            slot: member.slotName, role: login.role, password: login.password, timeline: timeline,
+            formerPasswords: login.formerPasswords, tls: login.tls(for: source.id),
+            isBorrowed: self.source != nil)
     }
 }

@@ -151,7 +151,10 @@ final class Agent {
         helpers.sessionWatch.follow(node.document, accepted: node.linkSecurity)
         if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }
         publisher.publish(node, at: BootClock.now())
-        if let document = node.document { credentialFiles.follow(document.credentials) }
+        if let document = node.document {
+            credentialFiles.follow(document.credentials)
+            executor.follow(document.memberLogin)
+        }
         hooks.note(node.roleForOthers, local.configuration, term: node.term)
         reportDifferences(in: node.hard.committed)
         alarmFile.follow(node)

@@ -109,7 +109,7 @@ extension RealPostgres {
             for (program, word) in [("postgres", "--single"), ("pg_resetwal", "-D")] {
                 let bin = "\(node.directory)/bin-\(program)"
                 try cluster.machine.makeDirectory(bin)
-                try Tool.run(["cp", "-rsT", node.postgresBin, bin])
+                try Tool.run(["cp", "-rsT", node.postgresBin + "/", bin])
                 try Files.removeDurably("\(bin)/\(program)")
                 let script = """
                     #!/bin/sh

@@ -148,6 +148,57 @@ extension RealPostgres {
         }
 
         @Test(
+            "A clone or a rewind outlasts rotations, and is not begun anew", .tags(.slow),
+            arguments: ["pg_basebackup", "pg_rewind"])
+        func duringCopy(by program: String) throws {
+            let (cluster, _) = try makeCluster()
+            for node in cluster.nodes { try holdEnd(of: program, on: node, cluster) }
+            try Arena.trial(on: cluster, once: .counted(2)) { cluster, trial in
+                let first = try cluster.primary()
+                let node = program == "pg_rewind" ? first : cluster.others(than: first)[0]
+                let hold = node.directory + "/hold"
+                try cluster.machine.write("", to: hold)
+                let before = node.log().count
+                if program == "pg_rewind" {
+                    try node.cut(.everything)
+                    try cluster.until(
+                        .primary(isNot: node.name), seenBy: cluster.others(than: node), within: Arena.timeout)
+                    try node.heal()
+                } else {
+                    try first.order("reinit", node.name, "--no-wait")
+                }
+                try cluster.until("\(program) has copied", within: Arena.timeout) {
+                    Files.exists(hold + ".reached")
+                }
+                let primary = try cluster.primary()
+                try primary.order("secret", "rotate")
+                try primary.order("password", "rotate", "replication")
+                try Files.removeDurably(hold)
+                try untilRotated(cluster)
+                let copies = node.log().dropFirst(before).ranges(of: #/event=(clone|rewind) /#)
+                #expect(copies.count == 1)
+                try trial.expectNothingLost()
+            }
+        }
+
+        /// After its work the program does not end while the node has a file `hold`.
+        private func holdEnd(of program: String, on node: ClusterNode, _ cluster: Cluster) throws {
+            let (bin, hold) = (node.directory + "/bin", node.directory + "/hold")
+            try cluster.machine.makeDirectory(bin)
+            try Tool.run(["cp", "-rsT", node.postgresBin + "/", bin])
+            try Files.removeDurably("\(bin)/\(program)")
+            let script = """
+                #!/bin/sh
+                case "$*" in *--dry-run* | *--version*) exec \(node.postgresBin)/\(program) "$@" ;; esac
+                \(node.postgresBin)/\(program) "$@" || exit
+                while [ -e \(hold) ]; do touch \(hold).reached; sleep 0.1; done
+
+                """
+            try cluster.machine.write(script, to: "\(bin)/\(program)", mode: 0o700)
+            try node.configure(["postgres_bin_directory": bin])
+        }
+
+        @Test(
             "A secret that gives replication its certificates stays; without one the authority is rotated",
             .tags(.slow),
             .requiresTools("openssl"))

@@ -81,7 +81,9 @@ import Testing
                     try Files.list(target.keptWAL.path).filter { WALNames.timeline(ofSegment: $0) == 3 }
                 }
                 var complete: [String] = []
-                try WALPrefetch(instance: a.postgres, plan: split.plan, segmentBytes: size).during {
+                let prefetch = WALPrefetch(
+                    instance: a.postgres, plan: split.plan, segmentBytes: size, renewal: LoginRenewal())
+                try prefetch.during {
                     for value in 1...2 {
                         try b.sql("insert into t values (\(value))")
                         complete.append(try #require(try b.sql("select pg_walfile_name(pg_switch_wal())")))

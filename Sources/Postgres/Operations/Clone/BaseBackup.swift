@@ -49,7 +49,7 @@ struct BaseBackup {
     }
 
     private func run(_ own: [String], needsWAL: Bool = true) throws {
-        let source = plan.source
+        let source = context.renewal.current(plan.source, from: context.instance)
         let arguments = [
             "-d", source.connection(from: context.instance), "--no-password", "-c", "fast", "-P", "-l",
             source.applicationName,

@@ -31,7 +31,7 @@ struct Rewind {
             WALFetcher(
                 instance: instance, wal: context.wal, sources: [plan.source] + plan.siblings,
                 repositories: plan.repositories, systemIdentifier: plan.systemIdentifier,
-                segmentBytes: control.segmentBytes)
+                segmentBytes: control.segmentBytes, renewal: context.renewal)
         }
         let begin: LSN
         do {
@@ -46,9 +46,9 @@ struct Rewind {
         }
         try Files.replaceDurably(instance.tornMarker, [])
         do {
-            try WALPrefetch(instance: instance, plan: plan, segmentBytes: control.segmentBytes).during {
-                try target.lendData { _ = try runRewind(from: source) }
-            }
+            let prefetch = WALPrefetch(
+                instance: instance, plan: plan, segmentBytes: control.segmentBytes, renewal: context.renewal)
+            try prefetch.during { try target.lendData { _ = try runRewind(from: source) } }
             try complete(fetcher(), since: begin)
             try becomeStandby()
             try target.remove()

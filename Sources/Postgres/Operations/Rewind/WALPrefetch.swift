@@ -7,6 +7,7 @@ struct WALPrefetch: Sendable {
     let instance: PostgresInstance
     let plan: RewindPlan
     let segmentBytes: UInt64
+    let renewal: LoginRenewal
 
     /// pg_rewind has not removed the diverged WAL yet, and must not run out of space.
     private static let spareBytes: UInt64 = 1 << 30
@@ -36,7 +37,7 @@ struct WALPrefetch: Sendable {
         let kept = RewindTarget(instance: instance).keptWAL
         let fetcher = WALFetcher(
             instance: instance, wal: kept, sources: [plan.source], systemIdentifier: plan.systemIdentifier,
-            segmentBytes: segmentBytes, cancellation: stop)
+            segmentBytes: segmentBytes, cancellation: stop, renewal: renewal)
         var number = plan.divergence.fork.lsn.bytes / segmentBytes
         while !stop.isCancelled, try Files.freeBytes(at: kept.path) > Self.spareBytes {
             guard number < (try fetcher.position(of: plan.source)).bytes / segmentBytes else {
