@@ -103,6 +103,9 @@ struct AdoptedSettings {
         return (directory == "/" ? "/" : directory + "/") + rest
     }
 
+    /// From PostgreSQL 19 on `pg_hosts.conf` chooses certificates, and is looked for beside the settings.
+    var hasDefaultHostsFile: Bool { old.version.major >= 19 && assigned["hosts_file"] == nil }
+
     /// Why Postgres would not work with these settings under an agent.
     func obstacles() throws -> [String] {
         let replaced = Self.droppedKeys.union(Self.fileKeys).union(ManagedSettings.managedKeys)
@@ -119,6 +122,13 @@ struct AdoptedSettings {
             found.append(
                 "db_user_namespace changes the name of every role, so the agent could not log in: turn it off"
             )
+        }
+        if hasDefaultHostsFile, OperatorTLS.isTrue(assigned["ssl_sni"]),
+            server.defaultDirectory != old.dataDirectory
+        {
+            found.append(
+                "ssl_sni is on, and \(server.defaultDirectory)/pg_hosts.conf would no longer be read: name "
+                    + "it in hosts_file")
         }
         if server.postmaster == nil,
             let library = Libraries(old, path: assigned["dynamic_library_path"])

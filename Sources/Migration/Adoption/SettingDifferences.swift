@@ -84,6 +84,7 @@ struct SettingDifferences {
         }
         values["config_file"] = instance.data("postgresql.conf")
         values["data_directory"] = instance.dataDirectory
+        if settings.hasDefaultHostsFile { values["hosts_file"] = instance.data("pg_hosts.conf") }
         for name in ["primary_conninfo", "primary_slot_name"] { values[name] = isStandby ? Self.byAgent : "" }
         if terms.synchronousMode != "off" || isStandby { values["synchronous_standby_names"] = Self.byAgent }
         if terms.synchronousMode != "off", try !["on", "remote_apply"].contains(now("synchronous_commit")) {

@@ -57,6 +57,31 @@ extension RealPostgres {
             #expect(try Session(primary.node.entrance, within: Arena.timeout).value(slots) == "21")
         }
 
+        @Test("A directory of settings can be adopted, but not with SNI's file left behind in it")
+        func hostsFile() throws {
+            let cluster = try Cluster.forAdoption(joiners: 0)
+            defer { _ = try? cluster.destroy() }
+            let old = OldPostgres(on: cluster.nodes[0])
+            let etc = old.node.directory + "/etc"
+            func obstacles(with line: String) throws -> [String] {
+                try old.shell("echo \"\(line)\" >> \(etc)/postgresql.conf")
+                return try old.adopt("--check").report.obstacles
+            }
+            try old.create()
+            try old.shell(
+                """
+                mkdir \(etc); mv $PGDATA/pg_*.conf $PGDATA/postgresql.conf \(etc)
+                echo "data_directory = '$PGDATA'" >> \(etc)/postgresql.conf
+                pg_ctl -w -l old.log -D \(etc) -o "-h '' -k $PGHOST" start
+                """)
+            try old.stop()
+            #expect(try obstacles(with: "") == [])
+            guard ChosenPostgres.major >= 19 else { return }
+            let found = try obstacles(with: "ssl_sni = on")
+            #expect(found.count == 1 && "\(found)".contains("\(etc)/pg_hosts.conf"), "\(found)")
+            #expect(try obstacles(with: "hosts_file = '\(etc)/pg_hosts.conf'") == [])
+        }
+
         private static let kept = [
             "archive_mode": "on", "log_statement": "ddl", "work_mem": "7168", "wal_keep_size": "2048",
             "max_wal_senders": "30", "superuser_reserved_connections": "8", "max_slot_wal_keep_size": "81920",
