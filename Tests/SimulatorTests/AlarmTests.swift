@@ -184,7 +184,7 @@ import Testing
         cluster.hangStorage(primary, false)
         for machine in machines { machine.resume(clockToo: false) }
         cluster.run(for: .seconds(10))
-        try cluster.expectTrueDowntime()
+        try cluster.expectTrueDowntime(isLowerBound: true)
     }
 
     @Test func commitsThatStallAgainAreOneAlarm() throws {

@@ -3,7 +3,7 @@ import Consensus
 /// The write downtime before a primary opened. The keys are those of `matriarch events --json`.
 public struct Outage: Hashable, Codable, Sendable {
     public var milliseconds: Int64
-    /// No running agent saw it begin, or the primary's did not.
+    /// No running agent saw it begin, or the primary's did not, or writes may not resume at the opening.
     public var isLowerBound: Bool
     /// What became of the former primary, where the event's cause would mislead.
     public var reason: String?
@@ -114,7 +114,10 @@ extension Node {
         let wasUnwatched =
             opening.cause == .leaderLost
             && phases - length > (raft.timings.heartbeat + WriteTrail.halfLook).milliseconds
-        return Outage(milliseconds: length, isLowerBound: last == nil || wasUnwatched, reason: reason)
+        // After a stall commits wait for TCP's next retransmission, and the disk limit refuses them.
+        let mayLast = wasSuspended || document?.fullDisk != nil
+        let isLowerBound = last == nil || wasUnwatched || mayLast
+        return Outage(milliseconds: length, isLowerBound: isLowerBound, reason: reason)
     }
 
     private func wasShutDown(_ member: MemberID) -> Bool {
