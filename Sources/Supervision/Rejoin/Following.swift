@@ -40,8 +40,11 @@ extension Rule {
         name: "ahead-of-primary",
         why: "A standby that is ahead of the primary neither follows it nor discards its own data.",
         applies: { $0.isAheadOfPrimary },
-        action: { _ in
-            .wait(
+        action: { node in
+            if node.store.data.state == .joining {
+                return .wait("the copied data is newer than the primary's last heartbeat")
+            }
+            return .wait(
                 "this member has more WAL on the current timeline than the primary last reported: if that "
                     + "lasts, check whether the primary was restored to an older state"
             )
