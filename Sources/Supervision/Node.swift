@@ -413,7 +413,7 @@ public struct Node: Sendable {
         case .clients: sessionMove?.began(at: now)
         case .stop:
             if restOfDrain != nil { switchover.stopBegan(at: now) }
-            if restartsToDropSlots { slots.stoppingToDrop(at: now) }
+            if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
         // What is in force is known again only when the order has succeeded.

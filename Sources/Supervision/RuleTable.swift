@@ -71,6 +71,6 @@ extension Rule {
         markRewinding, diverged,
         // A standby follows the primary.
         aheadOfPrimary, fetchWAL, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
-        configureStandby, tendSlots, fetchSlots, loadSlots, standby,
+        configureStandby, tendSlots, fetchSlots, loadSlots, releaseSyncedSlots, standby,
     ]
 }

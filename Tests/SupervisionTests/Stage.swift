@@ -37,7 +37,7 @@ import Testing
 /// - `switchover [to=]`, `stop`, `signal`, `disk slow|fast`, `run 500ms [hearing]`, `show`, `explain`
 /// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
-///   `start … demoted`
+///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()

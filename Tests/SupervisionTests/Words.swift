@@ -130,6 +130,7 @@ struct Words {
         }
         if command.has("demoted") { document.demotion = Self.source }
         if command.has("follows-source") { document.source = StandbySource(login: Self.source) }
+        if command.has("was-demoted") { document.sourceSince = 1 }
         document.formerSource = command.has("promoted-by-0.4") ? nil : document.formerSource ?? []
     }
 
@@ -325,6 +326,7 @@ struct Words {
             var slot = LogicalSlot(
                 name: parts[0], database: "shop", plugin: "p", confirmed: place, catalogXmin: xmin)
             if parts.count > 3 { slot.copy = SlotCopy(provenIn: parts[3] == "-" ? nil : parts[3]) }
+            if command.has("synced") { slot.isSynced = true }
             return slot
         }
         report.oldestLog = command["oldest"].flatMap { LSN($0) }

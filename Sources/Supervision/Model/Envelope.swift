@@ -76,7 +76,7 @@ public struct Beacon: Hashable, Codable, Sendable {
     /// The primary's logical slots; nil before they are first listed, and from an agent that does not send
     /// them.
     public var slots: SlotReport?
-    /// The member that may restart its Postgres to load slot copies.
+    /// The member that may restart its Postgres to load slot copies, or to release synced slots.
     public var slotLoader: MemberID?
     /// The standby that may restart its Postgres to become ready.
     public var restarter: MemberID?

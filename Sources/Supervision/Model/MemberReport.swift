@@ -64,7 +64,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var unprotectedSlots: [String]?
     /// The revision of the primary's slot list that this member has, or 0; nil from an agent of release 0.2.
     public var heardSlots: UInt64?
-    /// The member wants to restart its Postgres to load slot copies.
+    /// The member wants to restart its Postgres to load slot copies, or to release synced slots.
     public var asksToLoadSlots: Bool?
     /// WAL replay is paused, on request or because settings are too low.
     public var isReplayHeld: Bool?

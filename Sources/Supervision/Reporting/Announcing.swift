@@ -53,7 +53,7 @@ extension Node {
             (beacon.primary, beacon.position, beacon.isConfigured) = (
                 view.primary, postgres.report?.position, true
             )
-            (beacon.copiers, beacon.slots) = (shareCloneTurns(), slots.own)
+            (beacon.copiers, beacon.slots, beacon.slotLoader) = (shareCloneTurns(), slots.own, slotReleaser)
         }
         (beacon.source, beacon.sourcePrimary) = (sourceStatus, followsAfterDemotion ? sourcePrimary : nil)
         (beacon.opened, beacon.system) = (isOpen, systemToTell)

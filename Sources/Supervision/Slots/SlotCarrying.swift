@@ -13,7 +13,7 @@ extension Rule {
     static let loadSlots = Rule(
         name: "load-slots",
         why: "Postgres is restarted, because it reads copied slots from disk only at startup.",
-        applies: { $0.mayLoadSlots && !$0.slots.fetched.isEmpty || $0.restartsToDropSlots },
+        applies: { $0.mayLoadSlots && !$0.slots.fetched.isEmpty },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 }
 
@@ -77,7 +77,7 @@ extension Node {
     func tellSlots(_ report: inout MemberReport) {
         let unprotected = unprotectedSlots
         if !unprotected.isEmpty { report.unprotectedSlots = unprotected }
-        if asksToLoadSlots { report.asksToLoadSlots = true }
+        if asksToLoadSlots || asksToReleaseSlots { report.asksToLoadSlots = true }
         report.heardSlots = slots.heard?.report.revision ?? 0
     }
 
@@ -99,14 +99,6 @@ extension Node {
     fileprivate var mayLoadSlots: Bool {
         freshBeacon?.slotLoader == me && document?.switchover == nil && jobs.background == nil
             && document?.isUpgradeUndecided != true && !isReplayPaused
-    }
-
-    /// Postgres drops no synced slot on a standby. A start without synchronization removes that mark.
-    var restartsToDropSlots: Bool {
-        guard followsAfterDemotion, let own = slots.own, own.syncsSlots != true, now >= slots.nextFetch,
-            postgres.report?.streaming == true, jobs.background == nil, !isPaused, !isReplayPaused
-        else { return false }
-        return own.logical.contains { $0.isSynced == true }
     }
 
     /// The work of the next round, by the primary's last slot list and the last local round.

@@ -93,6 +93,7 @@ struct DemotionRun: Sendable {
     mutating func want(_ step: Step) { due = step }
 
     /// A step that failed only makes the stop longer. Idle sessions end once, since a pool may replace them.
+    /// A command that comes after the checkpoint has grown old begins anew.
     mutating func ended(_ step: Step, idleSessions: Int = 0, at now: Instant) {
         guard due == step else { return }
         isCrowded = idleSessions >= SessionMove.crowd && last?.step != .endIdle
