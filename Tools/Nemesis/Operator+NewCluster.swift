@@ -42,7 +42,10 @@ extension Operator {
     }
 
     private func ask(_ question: String, ofDataSetAsideOn node: ClusterNode) throws -> String {
-        let script = #"rm -f "$1/standby.signal"; echo "$2" | "$0" --single -D "$1" -c archive_mode=off app"#
+        let script = #"""
+            rm -f "$1/standby.signal"
+            echo "$2" | "$0" --single -D "$1" -c archive_mode=off -c max_replication_slots=200 app
+            """#
         let outcome = try node.runWithVolume(
             ["sh", "-c", script, programs + "/postgres", node.volume + "/before/data", question],
             within: Scene.limit)

@@ -112,6 +112,8 @@ final class Scene {
         if let agent = try? node.process(.agent) { _ = Stall.halt([agent]) }
         try disks[node.name]?.losePower()
         try node.losePower()
+        // An agent whose last thread is still ending would count as running, and not be started again.
+        try until("the agent of \(node.name) has ended", within: Scene.limit) { node.agentPID == nil }
         try disks[node.name]?.returnPower()
         fullDisks.remove(node.name)
     }
