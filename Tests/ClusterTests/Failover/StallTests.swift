@@ -15,6 +15,12 @@ extension RealPostgres {
                 try Arena.untilPromisesAreOver(cluster, lease: lease)
                 try body(cluster, trial)
                 try trial.expectNothingLost()
+                // Stalls that follow each other closely are one alarm, which ends after the last.
+                try cluster.until("each alarm of stuck writes has ended", within: Arena.timeout) {
+                    cluster.nodes.map { $0.log() }.allSatisfy {
+                        $0.ranges(of: "event=writes-stuck").count == $0.ranges(of: "event=writes-again").count
+                    }
+                }
             }
         }
 
@@ -36,7 +42,6 @@ extension RealPostgres {
             }
             for reader in readers { #expect(try reader.value("select 7", within: Arena.timeout) == "7") }
             let told = primary.log().dropFirst(before)
-            #expect(told.contains("event=writes-stuck") == told.contains("event=writes-again"))
             #expect(!told.contains("event=durability") && !told.contains("event=postgres-hung"))
         }
 

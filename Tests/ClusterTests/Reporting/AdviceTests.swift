@@ -35,7 +35,8 @@ extension RealPostgres {
             let cluster = try Arena.wholeCluster()
             let primary = try cluster.primary()
             let session = try Session(primary.database, within: Arena.timeout)
-            let name = "\"a\u{1B}[2J\r\u{7}\u{9B}\u{202E}b\""
+            // PostgreSQL 19 refuses a carriage return in these names.
+            let name = "\"a\u{1B}[2J\(ChosenPostgres.major < 19 ? "\r" : "")\u{7}\u{9B}\u{202E}b\""
             try session.run("create role \(name) login superuser")
             try session.run("create database \(name)")
             defer { for kind in ["database", "role"] { _ = try? session.run("drop \(kind) \(name)") } }

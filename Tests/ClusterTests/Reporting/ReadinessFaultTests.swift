@@ -74,8 +74,8 @@ extension RealPostgres {
             }
         }
 
-        /// Postgres resolves a RADIUS server's address when it loads the rules, and this one needs an
-        /// interface. No login matches the rule.
+        /// The rule's address needs an interface, without which Postgres takes it for a host name. No login
+        /// matches the rule.
         @Test(
             "A standby that can't load the rules gets no readers and is not promoted, despite its priority"
         )
@@ -83,13 +83,13 @@ extension RealPostgres {
             let cluster = try Arena.makeCluster()
             let (primary, standbys) = try cluster.startUntilReady()
             let (broken, sound) = (standbys[0], standbys[1])
-            let addInterface = ["ip", "link", "add", "radius0", "type", "bridge"]
+            let addInterface = ["ip", "link", "add", "scope0", "type", "bridge"]
             for node in [primary, sound] { try cluster.run(addInterface, inNetworkOf: node) }
             try broken.stop()
             let rules = cluster.directory + "/rules.conf"
             try cluster.machine.write(
                 """
-                host all nobody all radius radiusservers="fe80::1%radius0" radiussecrets=x
+                host all nobody fe80::1%scope0/128 scram-sha-256
                 host all all all scram-sha-256
 
                 """, to: rules)
@@ -101,7 +101,7 @@ extension RealPostgres {
                 cluster.nodes.allSatisfy { (try? $0.value("select 1", at: $0.readers)) == "1" }
             }
             try cluster.until(.notReady(broken, by: "rules"))
-            try sound.expectEverywhere("could not translate RADIUS server name", of: broken)
+            try sound.expectEverywhere("both host name and CIDR mask", of: broken)
             #expect(try broken.get("/replica").status == 503 && broken.get("/flycheck/pg").status == 500)
 
             try expectPromotion(of: sound, afterLosing: primary, in: cluster)

@@ -28,7 +28,8 @@ extension RealPostgres {
                 try resized.kill(.agent)
                 try resized.start()
                 try cluster.until("status says what waits for a restart") {
-                    try primary.order("status").output.contains("\(resized.name): shared_buffers waits for")
+                    try primary.order("status").output
+                        .contains("\(resized.name): restart pending for shared_buffers")
                 }
                 let waiting = try resized.order("config", "show").output
                 #expect(
