@@ -54,6 +54,18 @@ extension ClusterNode {
     /// SIGSTOP or SIGCONT to everything, as a paused virtual machine.
     public func signalEverything(_ number: Int32) { processes.forEach { Processes.signal(number, $0) } }
 
+    /// SIGSTOP to everything, also to what is forked meanwhile. No process writes any more when this returns.
+    public func haltEverything() throws {
+        var halted: Set<Int32> = []
+        try until("nothing runs on \(name)", within: .seconds(20)) {
+            let all = processes
+            all.forEach { Processes.signal(SIGSTOP, $0) }
+            // The parent in a vfork stays in "D" while its child is stopped.
+            defer { halted = Set(all.filter { ["T", "D"].contains($0.state) }.map(\.pid)) }
+            return all.allSatisfy { halted.contains($0.pid) }
+        }
+    }
+
     /// All of the machine at once: cables first, so that nobody hears a process die, then every process; what
     /// a reboot forgets is forgotten. Loopback addresses have no cable: there, peers see connections reset.
     public func losePower() throws {

@@ -208,9 +208,8 @@ private final class SnapshotStory {
             try Session(member.database, within: .seconds(30)).value(isThere) == "t"
         }
         let directory = withState ? node.dataDirectory : "\(node.directory)/\(name)"
-        // Twice, for a process that was forked meanwhile.
-        for _ in 0..<2 { member.signalEverything(SIGSTOP) }
         defer { member.signalEverything(SIGCONT) }
+        try member.haltEverything()
         try Tool.run(["cp", "-aT", member.dataDirectory, directory])
         if withState { try Tool.run(["cp", "-aT", member.stateDirectory, node.stateDirectory]) }
         return Copy(directory: directory, writes: writes)

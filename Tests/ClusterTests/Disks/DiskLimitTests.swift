@@ -131,7 +131,7 @@ extension RealPostgres {
             }
             // The disk has the others' size again, and is full of this member's own WAL. Neither its agent
             // nor a Postgres that it has started again may see the room in between.
-            standby.signalEverything(SIGSTOP)
+            try standby.haltEverything()
             try Tool.run(["mount", "-o", "remount,size=700m", disk])
             try fillWithWAL(standby)
             standby.signalEverything(SIGCONT)
