@@ -27,9 +27,15 @@ WORDS = {
 }
 ENDED = re.compile(r"57P01|terminating connection due to administrator command")
 CLOSED = "InterfaceError: connection is closed"
-# These tests give a statement less time than a switchover takes, or compare the ID of their server process.
+# These tests give a statement less time than a switchover takes.
 WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
-ASKS_FOR_PROCESS = ("test_listen_02",)
+# These compare the sender of a notification with the process ID that they got at the login.
+ASKS_FOR_PROCESS = ("test_listen_01", "test_listen_02", "test_listen_notletters")
+OTHER_PROCESS = re.compile(r"First differing element 1:\n\d+\n\d+\n")
+# asyncio reports the error of a task when it collects the task, which may be in a later test.
+LOST_TASK = re.compile(
+    r"Task exception was never retrieved:\n.* coro=<(\w+)\.(\w+)\.<locals>"
+)
 
 
 class Watch:
@@ -89,6 +95,12 @@ def run(room, driver, result):
     Path(result).write_text(json.dumps(watch.outcomes))
 
 
+def has_task_of_ended_test(name, text, found):
+    file = name.partition("::")[0]
+    owners = [f"{file}::{group}::{test}" for group, test in LOST_TASK.findall(text)]
+    return bool(owners) and all(owner in found and found[owner][2] for owner in owners)
+
+
 def compare(direct, other, is_moving):
     expected, found = (json.loads(Path(path).read_text()) for path in (direct, other))
     passed = sum(outcome == "passed" for outcome, _, _ in expected.values())
@@ -98,9 +110,11 @@ def compare(direct, other, is_moving):
         result, text, is_told = found.get(name, ("missing", "", False))
         if result in (outcome, "passed"):
             continue
+        is_told = is_told or has_task_of_ended_test(name, text, found)
+        has_moved = name.endswith(ASKS_FOR_PROCESS) and OTHER_PROCESS.search(text)
         if is_moving and (is_told or ENDED.search(text)):
             ended += 1
-        elif is_moving and (WAITED.search(text) or name.endswith(ASKS_FOR_PROCESS)):
+        elif is_moving and (WAITED.search(text) or has_moved):
             print(f"{name} has noticed a switchover")
         else:
             wrong.append(f"{name}: {result}: {text[:600]}")
