@@ -124,13 +124,22 @@ final class RunningProxy {
 
     func route(
         address: SocketAddress, epoch: UInt64 = 1, forSeconds: Double = 60, cutAfter: Double = 60,
-        peers: [SocketAddress]? = nil
+        peers: [SocketAddress]? = nil, keepsSessions: Bool = false
     ) throws {
         let target = ProxyTarget(epoch: epoch, address: address)
         let until = Deadline.after(.seconds(forSeconds))
         var route = ProxyRoute(target: target, validUntil: until, cutAfter: .seconds(cutAfter))
-        route.peerProxies = peers
+        (route.peerProxies, route.keepsSessions) = (peers, keepsSessions)
         try directive(Message.directive(.route(route)).text)
+    }
+
+    func order(_ order: SessionOrder) throws -> SessionTally {
+        let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
+        try asking.send(Array(Message.order(order).text.utf8))
+        guard case .tally(let tally) = Message(try asking.receiveText()) else {
+            throw Wire.Failure(description: "no tally")
+        }
+        return tally
     }
 
     func state() throws -> ProxyState {

@@ -86,6 +86,6 @@ extension Session {
         setTimer(nil)
         (heldReply, toClient.isHeld) = (nil, false)
         if cancelHold?.isOver == true { cancelHold = nil }
-        relayClient(.write)
+        if let kept { kept.passOnWithheld() } else { relayClient(.write) }
     }
 }

@@ -59,15 +59,13 @@ extension KeptSession {
     }
 
     var isQuiet: Bool {
-        phase == .relaying && transcript.isIdle && !(session.toClient.isBlocked && session.toClient.isHeld)
-            && !session.toClient.isEnding && !session.toServer.isEnding
+        phase == .relaying && transcript.isIdle && withheld == nil && !session.toClient.isEnding
+            && !session.toServer.isEnding
     }
 
     /// A client that is slow to read keeps neither the drain nor the proxy's own dialogues waiting.
     var takesUnreadResults: Bool {
-        guard session.toClient.isBlocked, !session.toClient.isHeld, !session.toClient.isEnding else {
-            return false
-        }
+        guard session.toClient.isBlocked, !session.toClient.isEnding else { return false }
         return session.toClient.pending.count < Limit.unreadBytes
             && (phase != .relaying || keeper.isHolding && keeper.unreadBytes < Limit.allUnreadBytes)
     }
@@ -82,6 +80,8 @@ extension KeptSession {
 
     /// Takes the steps that the keeper's orders call for.
     func advance() throws(Stop) {
+        // A primary that drains proves nothing replicated, so this reply would only keep the drain waiting.
+        if keeper.isHolding, withheld != nil, session.cancelHold != nil { throw .obstacle(.cancelled) }
         if phase == .held, !isUnderHold, transcript.server.isBetweenMessages { phase = .relaying }
         if phase == .detached, !unsent.isEmpty {
             keeper.wake(after: keeper.isHolding ? Limit.keeperStep : .zero)
@@ -106,7 +106,7 @@ extension KeptSession {
 
     private var mayPark: Bool {
         move?.image?.channels.isEmpty == true && unsent.isEmpty && answeredAt.elapsed >= Limit.idleness
-            && !session.mustHoldReplies && !session.toClient.isHeld
+            && !session.mustHoldReplies
             && !worker.cancelHandler.slots.isContested(ConnectionSlots.scopes(of: startup))
     }
 
@@ -261,7 +261,7 @@ extension KeptSession {
     }
 
     private func detach() {
-        guard !session.toClient.isHeld else { return giveUp(.transaction) }
+        guard withheld == nil else { return giveUp(.transaction) }
         session.closeServer()
         session.setTimer(nil)
         (session.stage, session.cancelHold, session.toServer) = (.detached, nil, Pipe())

@@ -37,6 +37,13 @@ final class KeptSession {
         case leaving(@Sendable (Session) -> Void)
     }
 
+    /// Replies stay in plain text while they wait, so that an error can take their place inside TLS too.
+    struct Withheld {
+        /// The client has no part of a message.
+        let beginsMessage: Bool
+        var bytes: [UInt8] = []
+    }
+
     /// The two hold each other until `dropKept`, so a step that ends the session can finish.
     let session: Session
     var phase = Phase.relaying
@@ -47,6 +54,8 @@ final class KeptSession {
     var isEncrypted = false
     /// What the client has sent and no server has got.
     var unsent: [UInt8] = []
+    /// What the client may get only when it is replicated.
+    var withheld: Withheld?
     /// When the server last answered the client.
     var answeredAt = BootClock.now()
     /// The state of a move, or of its preparation.
@@ -119,6 +128,7 @@ final class KeptSession {
         guard session.stage == .relaying else { return }
         var server = Session.interest(reading: session.toClient, writing: session.toServer)
         if takesUnreadResults { server.insert(.read) }
+        if withheld != nil { server.remove(.read) }
         session.wantServer(server)
     }
 
@@ -127,13 +137,11 @@ final class KeptSession {
         guard session.kept === self else { return }
         worker.counters.cut.add(1, ordering: .relaxed)
         if let obstacle { keeper.countEnded(obstacle) }
-        let canBeTold = phase != .greeting && (phase != .relaying || transcript.server.isBetweenMessages)
+        let hasWholeMessages =
+            withheld.take()?.beginsMessage ?? (phase != .relaying || transcript.server.isBetweenMessages)
         session.dropKept()
-        guard canBeTold, !(session.toClient.isHeld && session.toClient.isBlocked) else {
-            return session.end()
-        }
+        guard phase != .greeting, hasWholeMessages else { return session.end() }
         let (farewell, fd) = (obstacle.map(Refusal.cut(by:)) ?? .cut, session.client.fd)
-        session.toClient.isHeld = false
         // A client that misses the reason still sees the close.
         _ = farewell.bytes.withUnsafeBytes { session.toClient.write($0, to: fd, through: session.clientTLS) }
         if let tls = session.clientTLS.take() { _ = session.toClient.write(tls.close(), to: fd) }
@@ -298,6 +306,8 @@ final class KeptSession {
 
     private func serverEnded() throws(Stop) {
         guard phase == .relaying else { throw .serverLost }
+        // The close is read again when the client has got all before it.
+        guard withheld == nil else { return }
         if let tls = session.clientTLS, session.toClient.write(tls.close(), to: session.client.fd) != .goOn {
             throw .clientLost
         }
@@ -308,9 +318,7 @@ final class KeptSession {
     private func take(fromServer bytes: Bytes) throws(Stop) {
         guard !bytes.isEmpty else { return }
         guard phase == .relaying else { return try takeOwnReplies(bytes) }
-        // A primary that drains proves nothing replicated, so this reply would only keep the drain waiting.
-        if session.cancelHold != nil, keeper.isHolding { throw .obstacle(.cancelled) }
-        let wasLoggedIn = transcript.isLoggedIn
+        let (wasLoggedIn, beginsMessage) = (transcript.isLoggedIn, transcript.server.isBetweenMessages)
         transcript.takeFromServer(bytes)
         answeredAt = BootClock.now()
         if session.toClient.isBlocked, keeper.isHolding { keeper.unreadBytes += bytes.count }
@@ -318,17 +326,27 @@ final class KeptSession {
         if !wasLoggedIn, transcript.isLoggedIn {
             worker.cancelHandler.keys.note(self, as: transcript.cancelKey)
         }
-        try send(toClient: bytes)
+        try send(toClient: bytes, beginsMessage: beginsMessage)
     }
 
     /// Nothing reaches the client but through here, since a cancel may hold it back.
-    func send(toClient bytes: Bytes) throws(Stop) {
-        let mustHold = session.mustHoldReplies
-        if mustHold { session.toClient.isHeld = true }
+    func send(toClient bytes: Bytes, beginsMessage: Bool = true) throws(Stop) {
+        guard session.mustHoldReplies || withheld != nil else { return try write(toClient: bytes) }
+        if withheld == nil { withheld = Withheld(beginsMessage: beginsMessage) }
+        withheld?.bytes += bytes
+        session.holdBack()
+    }
+
+    func passOnWithheld() {
+        perform { kept throws(Stop) in
+            try kept.withheld.take()?.bytes.lend { bytes throws(Stop) in try kept.write(toClient: bytes) }
+        }
+    }
+
+    private func write(toClient bytes: Bytes) throws(Stop) {
         guard session.toClient.write(bytes, to: session.client.fd, through: session.clientTLS) == .goOn else {
             throw .clientLost
         }
-        if mustHold { session.holdBack() }
     }
 
     private func flushToClient() throws(Stop) {

@@ -111,7 +111,9 @@ extension Session {
     var canBePacked: Bool {
         if let kept {
             let isSettled = kept.transcript.isLoggedIn && !kept.transcript.isCollecting && kept.unsent.isEmpty
-            guard kept.phase == .relaying, isSettled, kept.cancelledBatch == nil else { return false }
+            guard kept.phase == .relaying, isSettled, kept.cancelledBatch == nil, kept.withheld == nil else {
+                return false
+            }
         }
         // A record would have the request for TLS answered twice.
         if passesTLS, stage != .relaying { return false }

@@ -83,7 +83,7 @@ extension RealPostgres {
             try SessionStage.run(settings: Self.patient.merging(["proxy_sessions": mode]) { $1 }) { stage in
                 let (cluster, old) = (stage.cluster, try stage.cluster.primary())
                 let session = try stage.open(cluster.others(than: old)[0])
-                #expect(throws: SessionError.self) {
+                let error = #expect(throws: SessionError.self) {
                     try session.run(
                         "insert into notes (text) select 'late' from pg_sleep(30)",
                         cancelledThrough: old.entrance,
@@ -92,6 +92,8 @@ extension RealPostgres {
                             return true
                         }, within: Arena.timeout)
                 }
+                let told = String(describing: error)
+                #expect(mode == "close" || told.contains("its client has cancelled a statement"), "\(told)")
                 try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
                 #expect(try stage.administer(Self.notes) == nil)
             }
