@@ -1,10 +1,12 @@
 """Runs the test suite of psycopg 3 or asyncpg, and compares two runs (DriverSuiteTests).
 
 suites.py run ROOM DRIVER RESULT: with the server in libpq's environment. ROOM is that of scripts/driver-suites.
-suites.py compare DIRECT OTHER [moving]: the two results must be the same, or with `moving` differ by a clean 57P01.
+suites.py compare DIRECT OTHER [MODE]: the two results must be the same. With switchovers under MODE, which is that of
+`proxy_sessions`, they may differ as the manual says.
 """
 
 import contextlib
+import inspect
 import json
 import os
 import re
@@ -12,6 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import asyncpg.connect_utils
 import asyncpg.protocol
 import psycopg.errors
 import pytest
@@ -29,9 +32,13 @@ ENDED = re.compile(r"57P01|terminating connection due to administrator command")
 CLOSED = "InterfaceError: connection is closed"
 # These tests give a statement less time than a switchover takes.
 WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
-# These compare the sender of a notification with the process ID that they got at the login.
-ASKS_FOR_PROCESS = ("test_listen_01", "test_listen_02", "test_listen_notletters")
-OTHER_PROCESS = re.compile(r"First differing element 1:\n\d+\n\d+\n")
+# A session that has moved keeps the process ID of its login, which then names no process of its own.
+ASKS_FOR_PROCESS = re.compile(r"\.backend_pid|\.get_server_pid")
+UNEXPECTED = re.compile(r"\A(assert |AssertionError|Failed: DID NOT RAISE)")
+# After a cancel the server's 57P01 waits for replication as any reply does, and a drain confirms none.
+LOST = re.compile(
+    r"\A.*(closed in the middle of operation|connection is closed|closed .*unexpectedly|EOF detected)"
+)
 # asyncio reports the error of a task when it collects the task, which may be in a later test.
 LOST_TASK = re.compile(
     r"Task exception was never retrieved:\n.* coro=<(\w+)\.(\w+)\.<locals>"
@@ -39,10 +46,14 @@ LOST_TASK = re.compile(
 
 
 class Watch:
-    """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody."""
+    """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody.
+
+    An outcome's traits say whether the test has sent a `cancel`, and whether it uses a `process` ID.
+    """
 
     def __init__(self):
         self.outcomes, self.is_told, self.group_told = {}, False, None
+        self.traits = []
         receive = asyncpg.protocol.Protocol.data_received
         make = psycopg.errors.AdminShutdown.__init__
 
@@ -56,10 +67,24 @@ class Watch:
 
         asyncpg.protocol.Protocol.data_received = received
         psycopg.errors.AdminShutdown.__init__ = made
+        self.note_cancels(asyncpg.connect_utils, "_cancel")
+        self.note_cancels(psycopg.BaseConnection, "_should_cancel")
+
+    def note_cancels(self, owner, name):
+        cancel = getattr(owner, name)
+
+        def noted(*words, **named):
+            if "cancel" not in self.traits:
+                self.traits.append("cancel")
+            return cancel(*words, **named)
+
+        setattr(owner, name, noted)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
         self.is_told = False
+        source = inspect.getsource(item.function)
+        self.traits = ["process"] if ASKS_FOR_PROCESS.search(source) else []
         # All tests of psycopg share this connection.
         for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
             if shared.cached_result and getattr(
@@ -68,7 +93,7 @@ class Watch:
                 shared.cached_result = None
 
     def pytest_runtest_logreport(self, report):
-        outcome, text, _ = self.outcomes.get(report.nodeid, ("passed", "", False))
+        outcome, text, *_ = self.outcomes.get(report.nodeid, ("passed", ""))
         if outcome == "passed" and not report.passed:
             crash = getattr(report.longrepr, "reprcrash", None)
             outcome = report.outcome
@@ -78,7 +103,8 @@ class Watch:
         if self.is_told:
             self.group_told = group
         was_told = group == self.group_told and CLOSED in text
-        self.outcomes[report.nodeid] = (outcome, text, self.is_told or was_told)
+        is_told = self.is_told or was_told
+        self.outcomes[report.nodeid] = (outcome, text, is_told, self.traits)
 
 
 def run(room, driver, result):
@@ -101,20 +127,21 @@ def has_task_of_ended_test(name, text, found):
     return bool(owners) and all(owner in found and found[owner][2] for owner in owners)
 
 
-def compare(direct, other, is_moving):
+def compare(direct, other, mode=None):
     expected, found = (json.loads(Path(path).read_text()) for path in (direct, other))
-    passed = sum(outcome == "passed" for outcome, _, _ in expected.values())
+    passed = sum(outcome == "passed" for outcome, *_ in expected.values())
     assert passed > 200, f"only {passed} tests pass directly"
     ended, wrong = 0, []
-    for name, (outcome, _, _) in expected.items():
-        result, text, is_told = found.get(name, ("missing", "", False))
+    for name, (outcome, *_) in expected.items():
+        result, text, is_told, traits = found.get(name, ("missing", "", False, []))
         if result in (outcome, "passed"):
             continue
         is_told = is_told or has_task_of_ended_test(name, text, found)
-        has_moved = name.endswith(ASKS_FOR_PROCESS) and OTHER_PROCESS.search(text)
-        if is_moving and (is_told or ENDED.search(text)):
+        has_moved = mode == "keep" and "process" in traits and UNEXPECTED.search(text)
+        is_cut = mode == "close" and "cancel" in traits and LOST.search(text)
+        if mode and (is_told or ENDED.search(text)):
             ended += 1
-        elif is_moving and (WAITED.search(text) or has_moved):
+        elif mode and (WAITED.search(text) or has_moved or is_cut):
             print(f"{name} has noticed a switchover")
         else:
             wrong.append(f"{name}: {result}: {text[:600]}")
@@ -125,4 +152,4 @@ def compare(direct, other, is_moving):
 if sys.argv[1] == "run":
     run(*sys.argv[2:])
 else:
-    compare(sys.argv[2], sys.argv[3], is_moving=len(sys.argv) > 4)
+    compare(*sys.argv[2:])

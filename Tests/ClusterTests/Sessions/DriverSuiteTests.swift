@@ -61,7 +61,7 @@ extension RealPostgres {
                 let name = isMoving ? "\(mode), moving" : mode
                 try run(driver, into: directory.file(name), with: mode, isMoving: isMoving)
                 let told = try Self.suites(
-                    ["compare", direct, directory.file(name)] + (isMoving ? ["moving"] : []))
+                    ["compare", direct, directory.file(name)] + (isMoving ? [mode] : []))
                 print("\(driver), \(name): \(told)")
             }
         }
