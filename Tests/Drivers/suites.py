@@ -37,7 +37,8 @@ ASKS_FOR_PROCESS = re.compile(r"\.backend_pid|\.get_server_pid")
 UNEXPECTED = re.compile(r"\A(assert |AssertionError|Failed: DID NOT RAISE)")
 # After a cancel the server's 57P01 waits for replication as any reply does, and a drain confirms none.
 LOST = re.compile(
-    r"\A.*(closed in the middle of operation|connection is closed|closed .*unexpectedly|EOF detected)"
+    r"\A.*(closed in the middle of operation|connection is closed|closed .*unexpectedly|EOF detected"
+    r"|TransactionStatus\.UNKNOWN)"
 )
 # asyncio reports the error of a task when it collects the task, which may be in a later test.
 LOST_TASK = re.compile(
@@ -48,12 +49,12 @@ LOST_TASK = re.compile(
 class Watch:
     """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody.
 
-    An outcome's traits say whether the test has sent a `cancel`, and whether it uses a `process` ID.
+    An outcome's traits say whether a `cancel` may have hit the test's connections, and whether it uses a `process` ID.
     """
 
     def __init__(self):
         self.outcomes, self.is_told, self.group_told = {}, False, None
-        self.traits = []
+        self.traits, self.is_shared_exposed = [], False
         receive = asyncpg.protocol.Protocol.data_received
         make = psycopg.errors.AdminShutdown.__init__
 
@@ -74,6 +75,7 @@ class Watch:
         cancel = getattr(owner, name)
 
         def noted(*words, **named):
+            self.is_shared_exposed = True
             if "cancel" not in self.traits:
                 self.traits.append("cancel")
             return cancel(*words, **named)
@@ -85,6 +87,10 @@ class Watch:
         self.is_told = False
         source = inspect.getsource(item.function)
         self.traits = ["process"] if ASKS_FOR_PROCESS.search(source) else []
+        # A cancel inside TLS may be for any session, so the proxies have held this one's replies too.
+        if "svcconn" in item.fixturenames and self.is_shared_exposed:
+            self.traits.append("cancel")
+            self.is_shared_exposed = False
         # All tests of psycopg share this connection.
         for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
             if shared.cached_result and getattr(
