@@ -54,7 +54,7 @@ extension ClusterNode {
     /// SIGSTOP or SIGCONT to everything, as a paused virtual machine.
     public func signalEverything(_ number: Int32) { processes.forEach { Processes.signal(number, $0) } }
 
-    /// SIGSTOP to everything, also to what is forked meanwhile. No process writes any more when this returns.
+    /// SIGSTOP to everything, also to what is forked meanwhile. A write that is in the kernel may still end.
     public func haltEverything() throws {
         var halted: Set<Int32> = []
         try until("nothing runs on \(name)", within: .seconds(20)) {
