@@ -11,7 +11,7 @@ from job import ROOT
 from stage import COMPUTES, Split, Stage
 
 # The last release, with which this code must run in one cluster.
-RELEASE = "003b41b6"
+RELEASE = "68a72c0c"
 OTHER_MAJORS = (14, 16, 17, 18)
 
 SETUP = [
