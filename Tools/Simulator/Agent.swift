@@ -228,6 +228,9 @@ final class Agent {
         world.schedule.add(after: .milliseconds(50), for: machine.hardware) { [self] in start() }
     }
 
+    /// The state file comes from another machine's disk.
+    func install(_ copied: DurableState) { durable = copied }
+
     /// An older copy of the state file lies there when the machine boots.
     func putBack(_ older: DurableState) {
         machine.isRolledBack = older.sequence < durable.sequence
@@ -330,15 +333,15 @@ final class Agent {
         envelope.life = node?.life
         switch destination {
         case .member(let member):
-            if peersVersion != world.hostsVersion {
+            if peersVersion != world.network.hostsVersion {
                 peers = links.compactMap { world.machine(at: $0.host) }
-                peersVersion = world.hostsVersion
+                peersVersion = world.network.hostsVersion
             }
             guard let peer = peers.first(where: { $0.id == member }) else { return }
             world.transmit(envelope, from: machine, to: peer, on: nil)
         case .channel(let channel):
             let (peer, life) = (Int(channel >> 32), Int(channel & 0xFFFF_FFFF))
-            world.transmit(envelope, from: machine, to: world.machines[peer], on: life)
+            world.transmit(envelope, from: machine, to: world.network.machines[peer], on: life)
         case .everyone:
             for link in links {
                 guard let peer = world.machine(at: link.host), peer !== machine else { continue }

@@ -84,7 +84,7 @@ public final class Cluster {
 
     /// The member from which its Postgres streams WAL at the moment.
     public func source(of member: MemberID) -> MemberID? {
-        machine(member).postgres.server?.receiver.map { world.machines[$0.source].id }
+        machine(member).postgres.server?.receiver.map { world.network.machines[$0.source].id }
     }
 
     /// There is one primary, every other running member follows it, and clients get through everywhere.

@@ -11,7 +11,10 @@ final class Faults {
     private let kinds: [(fault: Options.Fault, weight: Int)]
     private var joined = 0
     var moves = 0
-    private var quietUntil = WorldTime.zero
+    /// No fault is injected before this time.
+    var quietUntil = WorldTime.zero
+    /// The sets of clones that can't reach their originals.
+    var isolatedClones: [World] = []
     private var drawn = 0
     /// Those that happened.
     private(set) var count = 0
@@ -91,6 +94,7 @@ final class Faults {
                 pause(machine, clockToo: false, for: length)
             }
         case .putBack: putBack()
+        case .cloneMachines: cloneMachines()
         case .makeUnready: makeUnready()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }
@@ -297,6 +301,7 @@ final class Faults {
     func end() {
         world.troubles = false
         world.note("troubles are over")
+        isolatedClones.forEach(switchOff)
         world.network.heal()
         world.clients.calm()
         for machine in world.machines { machine.repair() }

@@ -31,7 +31,10 @@ final class Machine {
     private(set) var original: Original?
     /// The content of its `cluster_secret_file`.
     var secretFile = LinkKeys.first
-    var sourceRuns = SourceRuns()
+    /// The run of the source's primary whose port this machine's agent watches.
+    var watchedRun: SourceRun?
+    /// Set in a clone whose `node_address` is a name that still leads to the original.
+    var hiddenAddress: String?
     var route: Route = .hold(reason: "not told yet")
 
     private(set) lazy var agent = Agent(self)
@@ -52,6 +55,10 @@ final class Machine {
     /// Whether the clock drifts by more than the protocol tolerates.
     var hasWrongClock: Bool { abs(clockDrift) > 1000 }
     var id: MemberID { settings.member.id }
+    /// The address at which the network finds this machine.
+    var address: String { hiddenAddress ?? settings.member.address }
+    /// The machine's name in the trace.
+    var label: String { world.main == nil ? id.name : "\(id.name).\(world.domain)" }
     /// The generation in which this machine may write, or would.
     var generation: Generation {
         let epoch = postgres.mightAcknowledge ? guardian.newestEpoch : guardian.epoch

@@ -1,7 +1,8 @@
 import Consensus
+import Supervision
 
 /// The wires between the machines, each direction of each pair on its own.
-struct Network {
+final class Network {
     /// More machines than any cluster here has.
     static let capacity = 32
 
@@ -18,7 +19,29 @@ struct Network {
     /// Machines that lie in another region than the others.
     private var far = [Bool](repeating: false, count: capacity)
 
+    /// The machines of all worlds that share this network, by their index.
+    private(set) var machines: [Machine] = []
+    private var hosts: [String: Int] = [:]
+    /// Counts the changes of which machine is found at which address.
+    private(set) var hostsVersion = 0
+
     init(_ weather: Options.Weather) { self.weather = weather }
+
+    func plugIn(_ machine: Machine) {
+        invariant(machines.count < Network.capacity, "there are only \(Network.capacity) machines")
+        machines.append(machine)
+        hosts[machine.address] = machine.index
+        hostsVersion += 1
+        far[machine.index] = machine.settings.member.region != "home"
+    }
+
+    func rehost(_ machine: Machine, at address: String) {
+        hosts[machine.address] = nil
+        hosts[address] = machine.index
+        hostsVersion += 1
+    }
+
+    func machine(at host: String) -> Machine? { hosts[host].map { machines[$0] } }
 
     private func index(_ from: Int, _ to: Int) -> Int { from * Network.capacity + to }
 
@@ -37,25 +60,36 @@ struct Network {
         !isCut(one, other, traffic) && !isCut(other, one, traffic)
     }
 
-    mutating func cut(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
+    func cut(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
         switch traffic {
         case .agents: cuts[index(from, to)] += 1
         case .replication: replicationCuts[index(from, to)] += 1
         }
     }
 
-    mutating func repair(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
+    func repair(_ from: Int, _ to: Int, _ traffic: Traffic = .agents) {
         switch traffic {
         case .agents: cuts[index(from, to)] = max(0, cuts[index(from, to)] - 1)
         case .replication: replicationCuts[index(from, to)] = max(0, replicationCuts[index(from, to)] - 1)
         }
     }
 
-    mutating func place(_ machine: Int, isFar: Bool) { far[machine] = isFar }
+    /// Cuts or repairs all traffic between two groups of machines.
+    func separate(_ some: [Machine], from others: [Machine], _ isCut: Bool = true) {
+        for one in some {
+            for other in others {
+                for traffic in [Traffic.agents, .replication] {
+                    let change = isCut ? cut : repair
+                    change(one.index, other.index, traffic)
+                    change(other.index, one.index, traffic)
+                }
+            }
+        }
+    }
 
-    mutating func storm(_ latency: Duration) { extraLatency = latency }
+    func storm(_ latency: Duration) { extraLatency = latency }
 
-    mutating func heal() {
+    func heal() {
         cuts = cuts.map { _ in 0 }
         replicationCuts = cuts
         extraLatency = .zero

@@ -100,7 +100,7 @@ enum Checkers {
             VoteChecker(), SuspensionChecker(), SessionChecker(),
             LeaseChecker(), FoundingChecker(), ConductChecker(), PauseChecker(), DurabilityChecker(),
             RegionChecker(), StandbyChecker(), SecretChecker(), ReleaseChecker(), UpgradeChecker(),
-            DemotionChecker(),
+            DemotionChecker(), CloneChecker(),
         ]
     }
 }

@@ -40,13 +40,14 @@ public struct Options: Hashable, Sendable {
         case upgrade
         case makeUnready
         case cutEverything, pauseStandbys
+        case cloneMachines
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
             [
                 .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
-                .upgrade, .makeUnready, .cutEverything, .pauseStandbys,
+                .upgrade, .makeUnready, .cutEverything, .pauseStandbys, .cloneMachines,
             ]
             .contains(self)
         }
@@ -101,6 +102,8 @@ public struct Options: Hashable, Sendable {
     public var zones: [MemberID: String] = [:]
     /// The cluster is created as a standby cluster.
     public var hasSource = false
+    /// A second site begins as a standby cluster of this one, and an operator moves the writes between them.
+    public var hasSecondSite = false
     public var synchronousMode = Durability.Mode.off
     public var syncDrop: Duration = .seconds(3)
     /// Whether the standbys of the other region count for commits too.
@@ -158,7 +161,7 @@ extension Options {
 
     /// Settings and troubles drawn from the seed. Each kind of trouble is left out of about half of the
     /// worlds: what always happens hides what happens seldom.
-    public static func swarm(seed: UInt64, members: Int? = nil) -> Options {
+    public static func swarm(seed: UInt64, members: Int? = nil, setup: Setup? = nil) -> Options {
         var random = SeededRandom(seed: seed ^ 0x5357_4152_4D00)
         var options = Options()
         options.members = members ?? [1, 2, 3, 3, 3, 3, 3, 4, 5, 5].randomElement(using: &random) ?? 3
@@ -195,6 +198,7 @@ extension Options {
         options.drawBulks(seed: seed)
         options.drawSuspension(seed: seed)
         options.drawSessions(seed: seed)
+        options.draw(setup ?? Setup(seed: seed), seed: seed)
         return options
     }
 

@@ -116,8 +116,8 @@ extension OrderLane {
             return "the source has another system identifier"
         }
         guard
-            source.isSource
-                || theirs.configuration?.memberAddresses.contains(machine.settings.member.address) == true
+            upstream.foreignParameters != nil
+                || theirs.configuration?.memberAddresses.contains(machine.address) == true
         else {
             return "no pg_hba.conf entry"
         }

@@ -21,7 +21,7 @@ struct Original {
         guard world.now < until else { return false }
         return acknowledgesAlone
             || standbys.contains { index, life in
-                let standby = world.machines[index]
+                let standby = world.network.machines[index]
                 return standby.hardware.life == life && standby.postgres.server?.isGateOpen == true
                     && standby.postgres.server?.receiver == nil && !standby.postgres.canAcknowledge
             }

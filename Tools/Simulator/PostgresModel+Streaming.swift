@@ -42,7 +42,7 @@ extension PostgresModel {
         guard let receiver = server?.receiver else { return }
         server?.receiver = nil
         world.note(machine, "walreceiver ends")
-        let source = world.machines[receiver.source]
+        let source = world.network.machines[receiver.source]
         let delay = world.network.streamDelay(machine.index, source.index, &world.random)
         guard world.network.connects(machine.index, source.index, .replication) else { return }
         let index = machine.index
@@ -110,7 +110,7 @@ extension PostgresModel {
             return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
         }
         guard let configuration = theirs.configuration else { return "not configured" }
-        guard configuration.memberAddresses.contains(machine.settings.member.address) else {
+        guard configuration.memberAddresses.contains(machine.address) else {
             return "no pg_hba.conf entry"
         }
         guard configuration.slots.contains(upstream.slot) else {
@@ -123,7 +123,7 @@ extension PostgresModel {
     private func watchStream(_ number: Int) {
         world.schedule.add(after: streamTimeout / 4, for: postmaster) { [self] in
             guard let receiver = server?.receiver, receiver.number == number else { return }
-            let source = world.machines[receiver.source]
+            let source = world.network.machines[receiver.source]
             let isReached = world.network.connects(machine.index, source.index, .replication)
             // A walsender that gave up while this machine was suspended resets at the next message.
             let lives =
@@ -177,7 +177,7 @@ extension PostgresModel {
         let way = world.network.streamDelay(machine.index, standby, &world.random)
         let delay = way + (isThrottled ? PostgresModel.chunkInterval : .zero)
         deliver(
-            world.wal.prefix(of: log, upTo: upTo), to: world.machines[standby], sender.receiver, after: delay)
+            world.wal.prefix(of: log, upTo: upTo), to: world.network.machines[standby], sender.receiver, after: delay)
     }
 
     private func deliver(_ part: Log, to standby: Machine, _ receiver: Int, after delay: Duration) {
@@ -233,12 +233,12 @@ extension PostgresModel {
     func endSender(to standby: Int, receiver: Int) {
         guard server?.senders[standby]?.receiver == receiver else { return }
         server?.senders[standby] = nil
-        world.note(machine, "walsender to \(world.machines[standby].id) ends")
+        world.note(machine, "walsender to \(world.network.machines[standby].id) ends")
     }
 
     /// The server is gone: standbys that can be told are told.
     func closeStreams() {
-        for other in world.machines where other.postgres.server?.receiver?.source == machine.index {
+        for other in world.network.machines where other.postgres.server?.receiver?.source == machine.index {
             guard world.network.connects(machine.index, other.index, .replication),
                 let number = other.postgres.server?.receiver?.number
             else { continue }

@@ -115,7 +115,7 @@ extension PostgresModel {
     /// Ends a walsender; its standby connects anew.
     func endSender(to standby: Int) {
         guard let sender = server?.senders[standby] else { return }
-        let other = world.machines[standby].postgres
+        let other = world.network.machines[standby].postgres
         endSender(to: standby, receiver: sender.receiver)
         guard world.network.connects(machine.index, standby, .replication) else { return }
         let way = world.network.streamDelay(machine.index, standby, &world.random)

@@ -247,8 +247,11 @@ final class PostgresModel {
     func beginStop(bound: Duration, leavingBehind names: [String]) {
         guard let phase = server?.phase, phase != .stopping else { return }
         if machine.guardian.isSuspended { return machine.guardian.fence("it is to be stopped") }
-        if phase == .primary { append(WriteAheadLog.checkpointBytes, write: nil) }
-        if phase == .primary { syncsUntil = world.now + beginCheckpoint() }
+        if phase == .primary {
+            append(WriteAheadLog.checkpointBytes, write: nil)
+            if let log = directory?.log { world.wal.shutdowns.insert(log) }
+            syncsUntil = world.now + beginCheckpoint()
+        }
         server?.phase = .stopping
         // Sessions that wait for a commit get no answer.
         server?.waiters = []
@@ -387,7 +390,7 @@ final class PostgresModel {
         if server.phase == .primary {
             report.archives = world.options.archives
             report.standbys = server.senders.sorted { $0.key < $1.key }.map { index, sender in
-                let standby = world.machines[index].postgres
+                let standby = world.network.machines[index].postgres
                 let replayed = standby.replayLeft > .zero ? standby.report().replayed : nil
                 return StandbyProgress(
                     name: sender.name, state: sender.isStreaming ? "streaming" : "catchup",

@@ -52,7 +52,7 @@ final class Process {
 }
 
 /// What will happen, in order of time; what is due at the same time happens in the order of being scheduled.
-struct Schedule {
+final class Schedule {
     typealias Action = () -> Void
 
     private struct Key {
@@ -80,11 +80,11 @@ struct Schedule {
     private var sequence: UInt64 = 0
 
     /// Without a process the event happens whatever becomes of anyone.
-    mutating func add(after delay: Duration, for process: Process?, _ action: @escaping Action) {
+    func add(after delay: Duration, for process: Process?, _ action: @escaping Action) {
         add(at: now + delay, for: process, action)
     }
 
-    mutating func add(at time: WorldTime, for process: Process?, _ action: @escaping Action) {
+    func add(at time: WorldTime, for process: Process?, _ action: @escaping Action) {
         let slot = Slot(process: process, life: process?.life ?? 0, action: action)
         let index: Int32
         if let reused = free.popLast() {
@@ -101,7 +101,7 @@ struct Schedule {
     /// Moves time to the next event, unless it is later than `limit`: then time becomes `limit`.
     ///
     /// - Returns: false when nothing more is due; otherwise what to do, nil when it came to nothing.
-    mutating func advance(to limit: WorldTime) -> (due: Bool, action: Action?) {
+    func advance(to limit: WorldTime) -> (due: Bool, action: Action?) {
         guard let first = heap.first, first.time <= limit.nanoseconds else {
             now = max(now, limit)
             return (false, nil)
@@ -122,13 +122,16 @@ struct Schedule {
         return (true, slot.action)
     }
 
+    /// Drops all pending events, which retain the world that retains them.
+    func clear() { (heap, slots, free) = ([], [], []) }
+
     /// Lets a process go on: what it missed happens now, in order.
-    mutating func resume(_ process: Process) {
+    func resume(_ process: Process) {
         process.continuedAt = now
         for action in process.unpause() { add(after: .zero, for: process, action) }
     }
 
-    private mutating func push(_ key: Key) {
+    private func push(_ key: Key) {
         heap.append(key)
         var child = heap.count - 1
         while child > 0 {
@@ -139,7 +142,7 @@ struct Schedule {
         }
     }
 
-    private mutating func pop() {
+    private func pop() {
         heap.swapAt(0, heap.count - 1)
         heap.removeLast()
         var parent = 0

@@ -121,11 +121,11 @@ extension World {
     func isFollowing(_ machine: Machine) -> Bool {
         var next = machine
         // Two that stream from each other would never end.
-        for _ in machines {
+        for _ in network.machines {
             guard let receiver = next.postgres.server?.receiver, next.agent.node?.dataState == .valid,
                 !receiver.name.hasPrefix("matriarch-join")
             else { return false }
-            next = machines[receiver.source]
+            next = network.machines[receiver.source]
             if next.postgres.canAcknowledge { return true }
         }
         return false

@@ -48,7 +48,9 @@ public struct Simulation: Hashable, Sendable {
         judgedBy checkers: [any Checker], tailLimit: Int = 0, sink: ((String) -> Void)? = nil
     ) -> Outcome {
         let trace = Trace(tailLimit: tailLimit, sink: sink)
-        let world = World(seed: seed, options: options, trace: trace, checkers: checkers)
+        let judge = options.hasSecondSite ? SiteChecker() : nil
+        let world = World(
+            seed: seed, options: options, trace: trace, checkers: checkers + (judge.map { [$0] } ?? []))
         world.stepLimit = steps
         if isDigested { world.digest = StepDigest() }
         let faults = Faults(world)
@@ -58,13 +60,16 @@ public struct Simulation: Hashable, Sendable {
         }
         for (machine, bulk) in zip(world.machines, options.bulks) { machine.postgres.bulk = bulk }
         faults.begin()
+        let sites = judge.map { SiteOperator(world, faults, judgedBy: $0) }
+        sites?.begin()
         world.run(until: .zero + length)
-        if world.violation == nil, !world.isExhausted { recover(world, faults) }
-        // Pending events retain the world, which retains them.
-        defer { world.schedule = Schedule() }
+        if world.violation == nil, !world.isExhausted {
+            if let sites { sites.recover() } else { recover(world, faults) }
+        }
+        defer { world.schedule.clear() }
         return Outcome(
             violation: world.violation, length: world.now - .zero, events: world.schedule.happened,
-            faults: faults.count, promotions: world.tally.promotions,
+            faults: faults.count + (sites?.count ?? 0), promotions: world.tally.promotions,
             acknowledgedWrites: world.clients.acknowledged, lostWrites: world.tally.lostWrites,
             clones: world.tally.clones, rewinds: world.tally.rewinds,
             putBacks: world.tally.putBacks, suspensions: world.tally.suspensions,
@@ -103,6 +108,7 @@ public struct Simulation: Hashable, Sendable {
             world.fail("I29 liveness", "not for long: \(complaint)")
         }
         if options.archives { awaitArchive(world) }
+        world.neighbours.forEach(faults.switchOff)
         awaitSilence(world)
     }
 

@@ -1,14 +1,6 @@
 public import Consensus
 public import Supervision
 
-/// What a machine knows of the runs of the source's Postgres.
-struct SourceRuns {
-    /// On the source its starts. On a member the run that it has last seen, whose port it watches.
-    var count = 0
-    /// Where the shutdown records of the earlier runs end.
-    var shutdowns: [Position] = []
-}
-
 /// The source of a standby cluster: a primary on a machine without agent or guard, which takes any login.
 extension Machine {
     static let sourceName: MemberID = "source"
@@ -23,8 +15,6 @@ extension Machine {
             adopt(world.wal.create(timeline: 1), asStandby: true)
             postgres.directory?.isAdopted = false
         }
-        sourceRuns.count += 1
-        if postgres.directory?.stoppedCleanly == true { sourceRuns.shutdowns.append(postgres.position) }
         postgres.start(asPrimary: true, nil)
     }
 
@@ -40,36 +30,6 @@ extension Machine {
         postgres.directory?.log = promoted
         postgres.directory?.checkpointTimeline = world.wal.timeline(of: promoted)
         startAsSource()
-    }
-}
-
-extension OrderLane {
-    func survey(_ plan: SourceSurvey) -> SourceView {
-        var view = SourceView()
-        guard let source = world.machine(Machine.sourceName), let theirs = source.postgres.directory else {
-            return view
-        }
-        let own = postgres.server?.phase == .standby && !plan.onlyAsks ? postgres.directory?.log : nil
-        (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
-        if !world.network.connects(machine.index, source.index, .replication) || !source.hardware.isRunning {
-            (view.doubts, view.blindness) = (["timed out"], "timed out")
-        } else if source.postgres.isWritable || source.postgres.server?.phase == .standby {
-            machine.sourceRuns.count = source.sourceRuns.count
-            view.server = SourceView.Server(
-                host: Machine.sourceLogin.hosts[0], systemIdentifier: theirs.systemIdentifier,
-                position: source.postgres.position, isPrimary: source.postgres.isWritable)
-            view.server?.forks = world.wal.forks(leadingTo: theirs.log)
-            let major = postgres.directory?.major ?? theirs.major
-            view.server?.upgrade = major < theirs.major ? major...theirs.major : nil
-        } else if source.postgres.isAlive {
-            view.doubts = ["the database system is starting or shutting down"]
-        }
-        if theirs.stoppedCleanly, own == theirs.log { view.shutdown = view.own }
-        if view.server == nil, let end = view.own, source.sourceRuns.shutdowns.contains(end) {
-            view.shutdown = end
-        }
-        view.port.lapse = machine.sourceRuns.count == source.sourceRuns.count ? nil : "it took connections"
-        return view
     }
 }
 

@@ -4,18 +4,27 @@ import Supervision
 /// A cluster and everything around it, driven by one seed: the only place where simulated time passes.
 ///
 /// Nothing in it depends on anything outside: the same seed and options give the same run, in every process.
+///
+/// A second site, or a set of cloned machines, is a world beside the main one. It shares the time, the
+/// network, the WAL and the clients, and has its own machines and checkers.
 final class World {
     let seed: UInt64
     let options: Options
-    var schedule = Schedule()
+    let schedule: Schedule
     var random: SeededRandom
-    var network: Network
-    var wal = WriteAheadLog()
+    let network: Network
+    let wal: WriteAheadLog
+    /// The world that this one stands beside; nil in the main world.
+    unowned let main: World?
+    /// The worlds that stand beside this one.
+    private(set) var neighbours: [World] = []
+    /// The machines' addresses end with this name.
+    let domain: String
     /// The first branch of the data that each pg_upgrade made, by its system identifier.
     var upgraded: [UInt64: Int] = [:]
     var archive: Archive
     private(set) var machines: [Machine] = []
-    var clients: Clients
+    let clients: Clients
     private var checkers: [any Checker]
     /// Which checkers are shown what, by kind of observation.
     private let audience: [[Int]]
@@ -40,23 +49,23 @@ final class World {
     var passwordChanges: [(log: Log, password: String)] = []
     /// The newest document that anybody is known to have committed.
     private(set) var newestCommitted: Entry<ClusterDocument>?
-    private var hosts: [String: Int] = [:]
-    /// Counts the changes of who is found where.
-    private(set) var hostsVersion = 0
     private var nextRequest: RequestID = 1
     private var asked: [RequestID: (CommandAnswer) -> Void] = [:]
 
     init(
         seed: UInt64, options: Options, trace: Trace = Trace(),
-        checkers: [any Checker] = Checkers.all()
+        checkers: [any Checker] = Checkers.all(), beside main: World? = nil, domain: String = "herd"
     ) {
         self.seed = seed
         self.options = options
         self.trace = trace
         random = SeededRandom(seed: seed)
-        network = Network(options.weather)
+        (self.main, self.domain) = (main, domain)
+        schedule = main?.schedule ?? Schedule()
+        network = main?.network ?? Network(options.weather)
+        wal = main?.wal ?? WriteAheadLog()
         archive = Archive(options)
-        clients = Clients(options, seed: seed)
+        clients = main?.clients ?? Clients(options, seed: seed)
         self.checkers = checkers
         audience = Sight.allCases.map { sight in
             checkers.indices.filter { checkers[$0].sights.contains(sight) }
@@ -64,7 +73,8 @@ final class World {
         // All machines get the same setting; those in another region still do not bootstrap.
         let founders = options.members - options.elsewhere
         for number in 0..<options.members { addMachine(World.names[number], founders: founders) }
-        clients.begin(self)
+        if options.members > 0 { clients.begin(self) }
+        main?.neighbours.append(self)
     }
 
     static let names = "abcdefghijklmnopqrstuvwxyz".map { MemberID(String($0)) }
@@ -79,28 +89,30 @@ final class World {
     func addMachine(_ id: MemberID, founders: Int?, region: String? = nil) -> Machine {
         let drift = options.clockDrift == 0 ? 0 : Int64.random(in: -1000...1000, using: &random)
         let machine = Machine(
-            self, index: machines.count, settings: settings(of: id, founders: founders, region: region),
+            self, index: network.machines.count,
+            settings: settings(of: id, founders: founders, region: region),
             clockDrift: options.wrongClocks[id] ?? max(-options.clockDrift, min(options.clockDrift, drift)))
-        invariant(machines.count < Network.capacity, "there are only \(Network.capacity) machines")
-        hosts[machine.settings.member.address] = machine.index
-        hostsVersion += 1
-        machines.append(machine)
-        network.place(machine.index, isFar: machine.settings.member.region != "home")
+        add(machine)
         return machine
+    }
+
+    func add(_ machine: Machine) {
+        machines.append(machine)
+        network.plugIn(machine)
     }
 
     private func settings(of id: MemberID, founders: Int?, region: String?) -> NodeSettings {
         let isLast = id == World.names[options.members - 1]
         let isElsewhere = World.names.prefix(options.members).suffix(options.elsewhere).contains(id)
         var member = Member(
-            id: id, instance: freshInstance(of: id), address: "\(id.name).herd",
+            id: id, instance: freshInstance(of: id), address: "\(id.name).\(domain)",
             region: region ?? (isElsewhere ? "north" : "home"),
             kind: options.witness && isLast ? .witness : .data)
         (member.tags, member.zone) = (options.tags[id] ?? [], options.zones[id])
         if options.proxyMembers.contains(id) { member.becomeProxy() }
         let seeds = World.names.prefix(options.members).map {
             PeerAddress(
-                member: nil, host: machine($0)?.settings.member.address ?? "\($0.name).herd", port: 5501)
+                member: nil, host: machine($0)?.settings.member.address ?? "\($0.name).\(domain)", port: 5501)
         }
         var settings = NodeSettings(
             member: member, clusterName: "herd", seeds: seeds, bootstrapExpect: founders,
@@ -133,13 +145,11 @@ final class World {
 
     func rehost(_ machine: Machine, at address: String) {
         let former = machine.settings.member.address
-        hosts[former] = nil
-        hosts[address] = machine.index
-        hostsVersion += 1
+        network.rehost(machine, at: address)
         for other in machines { other.learnSeed(former, isNow: address) }
     }
 
-    func machine(at host: String) -> Machine? { hosts[host].map { machines[$0] } }
+    func machine(at host: String) -> Machine? { network.machine(at: host) }
     func machine(_ id: MemberID) -> Machine? { machines.first { $0.id == id } }
 
     // MARK: messages
@@ -147,6 +157,8 @@ final class World {
     /// Sends an envelope on a link of the sender's own, or as an answer on the link that the peer's agent
     /// opened in its life `channelLife`.
     func transmit(_ envelope: Envelope, from: Machine, to: Machine, on channelLife: Int?) {
+        // The link between two agents of one name is refused.
+        guard from.id != to.id else { return }
         let letter = Letter(envelope)
         observe(.sent(from, letter, to: to))
         if meter != nil { meter?.sent[from.index] += 1 }
@@ -156,7 +168,7 @@ final class World {
         let senderLife = from.agent.process.life
         for delay in network.deliveries(from.index, to.index, &random) {
             schedule.add(after: delay, for: to.agent.process) { [self] in
-                observe(.delivered(to, letter, from: from))
+                if to.world === self { observe(.delivered(to, letter, from: from)) }
                 if meter != nil { meter?.received[to.index] += 1 }
                 if channelLife != nil {
                     to.agent.feed(.received(letter.envelope, from: sender, channel: nil))
@@ -283,6 +295,7 @@ final class World {
     }
 
     func fail(_ checker: String, _ complaint: String) {
+        if let main { return main.fail(checker, "in \(domain): \(complaint)") }
         guard violation == nil else { return }
         violation = Violation(seed: seed, at: now, checker: checker, complaint: complaint)
         trace.line(now, "world", "", "VIOLATION", "\(checker): \(complaint)", "")
@@ -318,7 +331,7 @@ final class World {
 
     func note(_ machine: Machine, _ text: @autoclosure () -> String) {
         guard trace.isOn else { return }
-        trace.line(now, machine.id.name, machine.agent.node.map(Describe.role) ?? "-", "·", text(), "")
+        trace.line(now, machine.label, machine.agent.node.map(Describe.role) ?? "-", "·", text(), "")
     }
 
     func note(_ text: @autoclosure () -> String) {
@@ -329,7 +342,7 @@ final class World {
         guard trace.isOn, let node = machine.agent.node else { return }
         for text in effects.compactMap(Describe.effect) {
             trace.line(
-                now, machine.id.name, Describe.role(node), Describe.event(event), text,
+                now, machine.label, Describe.role(node), Describe.event(event), text,
                 node.status(at: machine.now).rule)
         }
     }

@@ -14,7 +14,7 @@ struct Log: Hashable {
 ///
 /// Two servers that write after the same record make two branches, whatever timeline number they give them:
 /// that is how the checkers tell bytes apart that Postgres can't.
-struct WriteAheadLog {
+final class WriteAheadLog {
     struct Record {
         let end: LSN
         let write: WriteID
@@ -41,25 +41,32 @@ struct WriteAheadLog {
     }
 
     private(set) var branches: [Branch] = []
+    /// The logs that end with a shutdown checkpoint.
+    var shutdowns: Set<Log> = []
 
     static let firstLSN = LSN(0x100_0028)
     /// An end-of-recovery or shutdown checkpoint record.
     static let checkpointBytes: UInt64 = 112
 
-    mutating func create(timeline: Timeline) -> Log {
+    func create(timeline: Timeline) -> Log {
         add(
             Branch(
                 timeline: timeline, parent: nil, start: WriteAheadLog.firstLSN, end: WriteAheadLog.firstLSN))
     }
 
     /// A promotion: a new timeline from where the WAL ends, begun by its end-of-recovery record.
-    mutating func promote(_ log: Log, to timeline: Timeline) -> Log {
+    func promote(_ log: Log, to timeline: Timeline) -> Log {
         var promoted = add(Branch(timeline: timeline, parent: log, start: log.end, end: log.end))
         _ = append(to: &promoted, bytes: WriteAheadLog.checkpointBytes, write: nil)
         return promoted
     }
 
-    private mutating func add(_ branch: Branch) -> Log {
+    /// The same WAL for a copy of the machine. What the copy appends keeps the timeline's number.
+    func copy(_ log: Log) -> Log {
+        add(Branch(timeline: timeline(of: log), parent: log, start: log.end, end: log.end))
+    }
+
+    private func add(_ branch: Branch) -> Log {
         branches.append(branch)
         return Log(branch: branches.count - 1, end: branch.end)
     }
@@ -68,7 +75,7 @@ struct WriteAheadLog {
     ///
     /// - Returns: true when somebody else had written there before, so that one timeline now has two
     /// contents.
-    mutating func append(to log: inout Log, bytes: UInt64, write: WriteID?) -> Bool {
+    func append(to log: inout Log, bytes: UInt64, write: WriteID?) -> Bool {
         let forks = log.end != branches[log.branch].end
         if forks {
             log = add(
@@ -108,7 +115,7 @@ struct WriteAheadLog {
         let chain = history(of: log)
         return zip(chain, chain.dropFirst()).reversed().map { child, parent in
             TimelineFork(parent: timeline(of: parent), child: timeline(of: child), lsn: parent.end)
-        }
+        }.filter { $0.parent != $0.child }
     }
 
     /// Whether `log` holds, byte for byte, everything that `part` holds.

@@ -6,6 +6,7 @@ struct Arguments: Sendable {
     private(set) var seeds: ClosedRange<UInt64> = 1...1
     private(set) var length: Duration = .seconds(600)
     private(set) var members: Int?
+    private var setup: Options.Setup?
     private(set) var steps: UInt64?
     private(set) var jobs = 2
     private(set) var isVerbose = false
@@ -45,6 +46,11 @@ struct Arguments: Sendable {
                     throw SimulateCommand.UsageError(text: "--members \(count): at most 7")
                 }
                 members = count
+            case "--setup":
+                setup = rest.popFirst().flatMap(Options.Setup.init)
+                guard setup != nil else {
+                    throw SimulateCommand.UsageError(text: "--setup must be cluster, sites or clones")
+                }
             case "--steps": steps = try Arguments.number(flag, rest.popFirst(), from: 1)
             case "--jobs": jobs = try Arguments.number(flag, rest.popFirst(), from: 1)
             default: throw SimulateCommand.UsageError(text: "there is no option \(flag)")
@@ -53,7 +59,7 @@ struct Arguments: Sendable {
     }
 
     func simulation(seed: UInt64) -> Simulation {
-        var simulation = Simulation(seed: seed, options: .swarm(seed: seed, members: members))
+        var simulation = Simulation(seed: seed, options: .swarm(seed: seed, members: members, setup: setup))
         simulation.length = length
         simulation.steps = steps
         simulation.isDigested = isDigested
@@ -68,6 +74,7 @@ struct Arguments: Sendable {
         var words = ["matriarch-simulate --seed \(simulation.seed)"]
         words.append("--milliseconds \(simulation.length.milliseconds)")
         if let members { words.append("--members \(members)") }
+        if let setup { words.append("--setup \(setup.rawValue)") }
         let options = simulation.options
         let left = options.withheld.map(\.rawValue) + options.spared.map(\.rawValue)
         if !left.isEmpty { words.append("--without " + left.joined(separator: ",")) }

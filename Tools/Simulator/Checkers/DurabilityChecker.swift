@@ -21,7 +21,10 @@ struct DurabilityChecker: Checker {
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
         forgetRolledBack(world)
-        if world.isSourceForced, world.newestCommitted?.document.followsSource == true {
+        // `SiteChecker` judges the writes that a demoted site gives up.
+        if world.isSourceForced || world.options.hasSecondSite,
+            world.newestCommitted?.document.followsSource == true
+        {
             (known, world.isSourceForced) = ([], false)
         }
         switch seen {

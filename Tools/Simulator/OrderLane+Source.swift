@@ -1,0 +1,61 @@
+import Consensus
+import Supervision
+
+/// One run of a source's primary, as the agent that watches its port knows it.
+struct SourceRun {
+    let host: Int
+    let postmasterLife: Int
+    /// The watch ends with the agent that began it.
+    let agentLife: Int
+}
+
+/// How an agent asks the hosts of another site.
+extension OrderLane {
+    func survey(_ plan: SourceSurvey) -> SourceView {
+        var view = SourceView()
+        let own = postgres.server?.phase == .standby && !plan.onlyAsks ? postgres.directory?.log : nil
+        (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
+        func rank(_ server: SourceView.Server) -> (Int, Timeline, LSN) {
+            (server.isPrimary ? 1 : 0, server.position.timeline, server.position.lsn)
+        }
+        view.server = plan.hosts.compactMap { ask($0, &view) }.max { rank($0) < rank($1) }
+        if plan.onlyAsks { return view }
+        if let server = view.server, server.isPrimary, let host = world.machine(at: server.host.address) {
+            machine.watchedRun = SourceRun(
+                host: host.index, postmasterLife: host.postgres.postmaster.life,
+                agentLife: machine.agent.process.life)
+        } else if let own, world.wal.shutdowns.contains(own) {
+            view.shutdown = view.own
+        }
+        if let run = machine.watchedRun, run.agentLife == machine.agent.process.life {
+            let life = world.network.machines[run.host].postgres.postmaster.life
+            view.port.lapse = life == run.postmasterLife ? nil : "it took connections"
+        }
+        return view
+    }
+
+    /// - Returns: nil when the host does not answer. The view gets a doubt unless it refuses connections.
+    private func ask(_ upstream: Upstream, _ view: inout SourceView) -> SourceView.Server? {
+        guard let host = world.machine(at: upstream.address) else { return nil }
+        guard world.network.connects(machine.index, host.index, .replication), host.hardware.isRunning,
+            !host.postgres.postmaster.isPaused
+        else {
+            view.doubts.append("timed out")
+            view.blindness = "timed out"
+            return nil
+        }
+        guard let theirs = host.postgres.directory, host.postgres.isAlive else { return nil }
+        guard host.postgres.isWritable || host.postgres.server?.phase == .standby else {
+            view.doubts.append("the database system is starting or shutting down")
+            return nil
+        }
+        var server = SourceView.Server(
+            host: .init(address: upstream.address, port: upstream.port),
+            systemIdentifier: theirs.systemIdentifier, position: host.postgres.position,
+            isPrimary: host.postgres.isWritable)
+        server.forks = world.wal.forks(leadingTo: theirs.log)
+        let major = postgres.directory?.major ?? theirs.major
+        server.upgrade = major < theirs.major ? major...theirs.major : nil
+        return server
+    }
+}
