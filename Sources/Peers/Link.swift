@@ -69,6 +69,8 @@ final class Link {
     private unowned let owner: any LinkOwner
     private let channel: TLSChannel
     private let local: LocalIdentity
+    /// `remote` without its port.
+    private(set) lazy var remoteHost = SocketAddress(remote)?.host ?? remote
     private let limits: PeerLimits
     private var decoder = FrameDecoder(limit: Hello.maxBytes)
     private(set) var queue: SendQueue

@@ -61,6 +61,13 @@ extension PeerNetwork {
 extension PeerNetwork: LinkOwner {
     func judge(_ hello: Hello, on link: Link) -> Verdict {
         let verdict = judgeNames(hello, on: link)
+        if verdict == .refused(.ownName(local.nodeName, instance: local.instance)) {
+            // The delegate may set other peers, which must not end this link in the middle of its greeting.
+            loop.after(.zero) { [weak self, host = link.remoteHost, via = link.direction] in
+                self?.delegate?.metNamesake(
+                    nonce: hello.nonce, advertised: hello.advertised, host: host, via: via)
+            }
+        }
         guard case .welcome(let peer) = verdict, !isSecretValid(of: link, for: peer) else { return verdict }
         return .refused(refusalOfRetiredSecret)
     }

@@ -12,6 +12,13 @@ public protocol PeerNetworkDelegate: AnyObject {
     /// - Parameter heldBack: nil when people have been told of one like it a moment ago; else how many were
     ///   not told since the last that was.
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?)
+    /// Another running agent has this one's name and instance, so one of the two machines is a copy. The
+    /// link is refused. `host` is where that agent connected from, or was dialled.
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via)
+}
+
+extension PeerNetworkDelegate {
+    public func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {}
 }
 
 /// The authenticated, encrypted links of this agent to all others (peers: The links).
@@ -173,6 +180,20 @@ public final class PeerNetwork {
     public var reachable: [PeerIdentity] {
         dialers.values.compactMap { $0.link?.peer }.sorted { $0.name < $1.name }
     }
+
+    /// The own links that are open to agents with this peer's name and instance, and the nonce of each agent.
+    public func links(toInstanceOf peer: PeerIdentity) -> [(endpoint: Endpoint, nonce: UInt64)] {
+        dialers.values.compactMap { dialer in
+            guard let found = dialer.link?.peer, found.instance == peer.instance, found.name == peer.name
+            else {
+                return nil
+            }
+            return (dialer.endpoint, found.nonce)
+        }
+    }
+
+    /// The host from which a peer has opened this link.
+    public func host(of connection: ConnectionID) -> String? { guests[connection]?.remoteHost }
 
     /// The peers that have a link of theirs open to here, by name.
     public var visitors: [PeerIdentity] {

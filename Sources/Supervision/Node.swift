@@ -6,13 +6,15 @@ public import Consensus
 /// the state, lets the rules decide until they are content, and returns what to do.
 ///
 /// Rules read the whole node. Each part is changed only by the transitions in its own file, and never sees
-/// the node. This file says which part is told of which event.
+/// the node. This file and `Node+Orders.swift` say which part is told of which event.
 public struct Node: Sendable {
     public private(set) var settings: NodeSettings
     let me: MemberID
     let instance: Instance
     let nonce: BootNonce
     let startedAt: Instant
+    /// This member's address on record when the agent started; nil if it was no member then.
+    let addressAtStart: PeerAddress?
     private let rules: [Rule]
 
     // What is on disk, or on its way there.
@@ -21,6 +23,7 @@ public struct Node: Sendable {
     private(set) var view: DocumentView
     var store: StateStore
     var rollback: RollbackDetector
+    var duplicates: DuplicateWatch
 
     // What is known of the world.
     var fence = Fence()
@@ -31,6 +34,7 @@ public struct Node: Sendable {
     var health = Health()
     var space = DiskSpace()
     var readiness = Readiness()
+    var partner = PartnerWatch()
 
     // What is under way.
     var jobs = Jobs()
@@ -95,6 +99,7 @@ public struct Node: Sendable {
         view = DocumentView(durable.hard, for: me, instance)
         store = StateStore(durable)
         rollback = RollbackDetector(seen: durable.witnesses)
+        (duplicates, addressAtStart) = (DuplicateWatch(original: durable.duplicateOf), view.mine?.peerAddress)
         peers = PeerTable(now: now)
         bootstrap = Bootstrap(grant: durable.grant, now: now)
         joining = Joining(hintedPeers: durable.origin?.peers ?? [])
@@ -159,7 +164,9 @@ public struct Node: Sendable {
     private mutating func handle(_ event: NodeEvent) {
         switch event {
         case .tick: return drive(.tick)
-        case .received(let envelope, let sender, let channel): receive(envelope, from: sender, on: channel)
+        case .received(let envelope, let sender, let channel, let origin):
+            receive(envelope, from: sender, at: origin, on: channel)
+        case .metNamesake(let agent, let origin, let dialled): metNamesake(agent, origin, dialled: dialled)
         case .persisted(let token): settle(token)
         case .stateUnwritten(let error): store.writeFailed(error, at: now)
         case .guardReported(let report): guardReported(report)
@@ -181,7 +188,7 @@ public struct Node: Sendable {
             changeSessionMove { [now] in $0.answered(number, by: answers, at: now) }
         case .requested(let request, let command): take(command, request)
         }
-        if !rollback.isRolledBack, now >= raft.nextWake { drive(.tick) }
+        if !isExcluded, now >= raft.nextWake { drive(.tick) }
     }
 
     /// Repeats what has not been answered.
@@ -190,6 +197,7 @@ public struct Node: Sendable {
         let isBusy =
             isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
+        guard duplicates.original == nil else { return speakAsDuplicate() }
         seekMovedVoters()
         seekCluster()
         seekVerdict()
@@ -236,7 +244,7 @@ public struct Node: Sendable {
     }
 
     private var wakeDue: Instant {
-        var wake = rollback.isRolledBack ? pulse.latest : min(pulse.latest, raft.nextWake)
+        var wake = isExcluded ? pulse.latest : min(pulse.latest, raft.nextWake)
         if let instant = demotionDue { wake = min(wake, instant) }
         if let instant = sessionMove?.wake { wake = min(wake, instant) }
         return max(wake, now)
@@ -262,11 +270,11 @@ public struct Node: Sendable {
 
     /// Steps Raft and carries out its effects. Handlers call it in their middle, so their order matters.
     mutating func drive(_ event: Raft<ClusterDocument>.Event) {
-        // A member that has forgotten its votes and promises takes no part.
-        guard !rollback.isRolledBack else { return }
+        guard !isExcluded else { return }
         announcer.roundBegan()
-        let former = raft.hard.committed
+        let (former, generation) = (raft.hard.committed, raft.generation)
         let ordered = raft.step(event, at: now)
+        if raft.generation != generation { rollback.generationChanged() }
         if view.isOutdated(by: raft.hard) {
             view = DocumentView(raft.hard, for: me, instance)
             if let former { noteLostBranches(of: former) }
@@ -300,6 +308,15 @@ public struct Node: Sendable {
         guard current != fitness else { return }
         fitness = current
         drive(.fitnessChanged(current))
+    }
+
+    /// Lets an excluded member take part again. Raft was told nothing while the member was excluded.
+    mutating func endExclusion() {
+        rollback.generationChanged()
+        duplicates.forgetOriginal()
+        fitness = .unfit
+        drive(.fitnessChanged(fitness))
+        drive(.guardChanged(fence.report.map { $0.epoch.map { .armed(epoch: $0) } ?? .disarmed } ?? .unknown))
     }
 
     private mutating func elected(in term: Term) {
@@ -342,7 +359,7 @@ public struct Node: Sendable {
 
     // MARK: what follows from the guard and from Postgres
 
-    private mutating func guardReported(_ report: GuardReport) {
+    mutating func guardReported(_ report: GuardReport) {
         let before = fence.report
         fence.reported(report)
         postgres.guardChanged(isAlive: report.isPostgresAlive)
@@ -383,7 +400,7 @@ public struct Node: Sendable {
             .postgresEnded, .notice, "Postgres on \(me) has exited, and none of its processes is left\(how)")
     }
 
-    private mutating func postgresReported(_ report: PostgresReport) {
+    mutating func postgresReported(_ report: PostgresReport) {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
         writeTrail.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
@@ -394,103 +411,5 @@ public struct Node: Sendable {
             peers.primaryReached(position, at: now)
             archiving.primaryReported(archives: report.archives)
         }
-    }
-
-    // MARK: what follows from orders
-
-    mutating func start(_ order: PostgresOrder) {
-        switch order {
-        case .startStandby(let configuration):
-            slots.startingAsStandby()
-            postgres.startedStandby(for: configuration.timeline)
-        case .startPrimary:
-            leadership?.primary.starting()
-            slots.becomingPrimary()
-            archiving.becomingPrimary()
-        case .promote:
-            slots.becomingPrimary()
-            archiving.becomingPrimary()
-        case .clients: sessionMove?.began(at: now)
-        case .stop:
-            if restOfDrain != nil { switchover.stopBegan(at: now) }
-            if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
-            if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
-            if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
-        // What is in force is known again only when the order has succeeded.
-        case .configure: postgres.forgetConfiguration()
-        case .tendSlots(let care): beginSlotRound(care)
-        case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
-        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
-            .upgrade, .surveySource:
-            break
-        }
-        // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
-        if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
-        emit(jobs.start(order, at: now))
-        recordStart(of: order)
-    }
-
-    private mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
-        postgresReported(outcome.report)
-        let isUnwanted = isArchiveRoundOvertaken(id) || jobs.isCancelledCheckpoint(id)
-        let error = isUnwanted ? nil : outcome.result.failure
-        let succeeded = outcome.result == .done
-        guard let job = jobs.finished(id, error: error, at: now) else { return }
-        let level: EventRecord.Level = job.ranBesideStop ? .info : .warning
-        if let error { record(.failed, level, "\(job.order.kind.activity) failed on \(me): \(error)") }
-        switch job.order {
-        case .promote(let plan): concludePromotion(plan, outcome)
-        case .follow(let upstream):
-            if succeeded {
-                postgres.nowFollows(upstream)
-                forgetLostBranches()
-            } else {
-                leadership?.promotion.pullFailed()
-            }
-        case .freeze: postgres.frozen()
-        case .startStandby, .startPrimary:
-            postgres.started(at: now)
-            if succeeded { jobs.postgresStarted() }
-            if case .impossible(let reason) = outcome.result { noteStray(reason) }
-        case .configure(let configuration):
-            postgres.configured(configuration, outcome)
-            if succeeded { readiness.postgresConfigured(at: now) }
-            alarms.hurry()
-        case .checkpoint(let successor, _): concludeCheckpoint(job, forSuccessor: successor != nil, outcome)
-        case .clients(let step):
-            if step == .endIdle { leadership?.demotion.ended(.endIdle, at: now) }
-            if !isUnwanted { changeSessionMove { $0.finished(step, slots: outcome.freeSlots) } }
-        case .clone(let plan): concludeClone(plan, outcome)
-        case .rewind: concludeRewind(outcome)
-        case .stop: stopFinished(outcome)
-        case .tendSlots:
-            slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
-            if outcome.hasLostHold { recordLostHold() }
-        case .archive: concludeArchiveRound(outcome)
-        case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
-        case .makeRoom(let plan) where plan.source != nil:
-            space.full.answered(fits: outcome.fitsClone == true, at: now)
-        case .makeRoom(let plan):
-            space.roundEnded(plan, finding: outcome.diskSurvey, begun: job.since, at: now)
-        case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
-        case .surveySource: concludeSurvey(outcome, begun: job.since)
-        case .initialize, .fetchWAL: break
-        }
-    }
-
-    private mutating func stopFinished(_ outcome: PostgresOutcome) {
-        switchover.drained(in: outcome.drainTime)
-        slots.postgresStopped(leaving: outcome.slots, term: raft.term)
-        guard outcome.result == .done else {
-            if switchover.isRunning {
-                record(.stopBounded, .warning, "Postgres did not stop in time and was killed")
-            }
-            return
-        }
-        // The order ends with the guard's proof of death, which may come before the guard's own report.
-        guard var report = fence.report, report.isPostgresAlive else { return }
-        report.isPostgresAlive = false
-        guardReported(report)
-        postgresReported(outcome.report)
     }
 }

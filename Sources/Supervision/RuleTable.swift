@@ -3,7 +3,8 @@ extension Rule {
     /// of the safety argument (docs/internals/architecture.md).
     static let all: [Rule] = [
         // Fencing comes before everything else.
-        guardGone, stoppedWithoutGuard, guardUnknown, rolledBackFence, rolledBack, leftInVain, overthrown,
+        guardGone, stoppedWithoutGuard, guardUnknown, duplicateMachine, rolledBackFence, rolledBack,
+        leftInVain, overthrown,
         promotionAbandoned, leaseEnding, disarmTheDead,
         // A suspended primary is killed, or confirmed by a later term.
         suspendedKill, suspendedCampaign, suspendedResume, wake, suspended,
@@ -26,14 +27,14 @@ extension Rule {
         // A demoted cluster stops its primary, and waits for the promotion of its source.
         stopForDemotion, beginFollowing, askSource, awaitSource, demotionCheckpoint, demotionEndIdle,
         // The leader of a standby cluster keeps up with the source.
-        passSourceOn, recordSource, surveySource, configureHead,
+        passSourceOn, dropReinit, recordSource, surveySource, configureHead,
         // Bootstrap, and data that does not belong to the cluster.
         unusableData, foundAttempt, foundIntent, foundInitialize, foundCommit, foundValid, foundWait,
         foundingLeftover, foreignData,
         // Primaries and standbys look after a disk that fills.
         makeRoom, cloneFullDisk, weighClone,
         // No primary opens beside a source.
-        unfollowedSource,
+        askPartner, unfollowedSource, awaitPartner,
         // The primary on record keeps its role or takes it up again.
         awaitCommit, pauseOver, resume, reopen, spentEpoch, killUnarmed, arm, awaitLease, leaseRunsOut,
         awaitDoors, startPrimary, awaitPrimary,
@@ -67,8 +68,8 @@ extension Rule {
         witness, adoptData, awaitPrimaryElsewhere, reinitialize, clone, stopForClone, awaitClone,
         stopForRewind, rewind, tornRewind, markCloning,
         // Rejoining: a standby learns where its WAL ends, and whether that has diverged.
-        fetchAhead, awaitStandby, closeGate, stopBeforeFork, awaitDelay, awaitSettled, awaitPrimaryWord,
-        markRewinding, diverged,
+        fetchAhead, awaitStandby, closeGate, acceptProven, compareWAL, stopBeforeFork, awaitDelay,
+        awaitSettled, awaitPrimaryWord, otherHistory, awaitProof, markRewinding, diverged,
         // A standby follows the primary.
         aheadOfPrimary, fetchWAL, logIsGone, settleWithoutLog, giveWay, follow, becomeValid, intentStandby,
         configureStandby, tendSlots, fetchSlots, loadSlots, releaseSyncedSlots, standby,

@@ -59,6 +59,17 @@ struct HoldingTests {
         #expect(Packet.error(try client.receiveToEnd())["C"] == "57P03")
     }
 
+    @Test func aClientThatWaitsIsRefusedWhenTheSiteStopsTakingWrites() throws {
+        let proxy = try RunningProxy(holdSeconds: 3600)
+        let client = try proxy.connect()
+        try client.send(Packet.startup())
+        try waitUntil("the client is held") { try proxy.state().held == 1 }
+        try proxy.directive(Message.directive(.hold(reason: StandingHold.lasting.rawValue)).text)
+        #expect(
+            Packet.error(try client.receiveToEnd())["M"]?.hasSuffix(StandingHold.lasting.rawValue) == true)
+        #expect(try proxy.state().held == 0)
+    }
+
     @Test func aClientThatAsksForEncryptionIsToldAfterTheRefusal() throws {
         let proxy = try RunningProxy(holdSeconds: 0.2)
         let client = try proxy.connect()

@@ -112,7 +112,8 @@ enum EffectText {
                 + (plan.onlyWriter.map { ", only \($0) writes" } ?? "")
         case .upgrade(let plan): "\(order.name) for \(plan.programs.major)"
         case .fetchWAL(let plan): "fetch WAL from \(plan.end) to \(plan.oldest)"
-        case .surveySource: "survey the source"
+        case .surveySource(let plan): plan.purpose == .partner ? "ask the partner" : "survey the source"
+        case .compareWAL(let plan): "compare the WAL up to \(plan.own) with \(plan.upstream.member)"
         case .clients(.drain(let limit)): "drain for \(limit.milliseconds) ms"
         case .clients(let step): "clients: \(step)"
         case .fetchSlots(let plan): "fetch slots \(plan.slots) from \(plan.source.member)"

@@ -32,6 +32,9 @@ extension Stage {
         case "explain": explain()
         case "reason": say(node?.ownReport().reason ?? "none")
         case "proxies": try answerAsProxies(command)
+        case "wal": upstreamWAL = UpstreamWAL(rawValue: command.bare.first ?? "") ?? .same
+        case "partner": partnerView = try Words(command).sourceView()
+        case "namesake": meetNamesake(command)
         case "hung-write": beginHungWrite()
         default: try performAsPeer(command)
         }
@@ -76,6 +79,8 @@ extension Stage {
                 nonce: try Words(command).optional("nonce") ?? 5, reached: try command.number("reached"),
                 isLed: command.has("led"))
             deliver(.rolledBack(verdict), from: sender(member))
+        case "copy": speakAsCopy(command, of: member)
+        case "refused-as-copy": deliverDuplicateVerdict(command, from: member)
         case "forwarded": deliver(.command(id: 77, wish(command)), from: sender(member))
         case "forwarded-restart":
             deliver(.command(id: 77, .restartPostgres(node?.me ?? "")), from: sender(member))
@@ -220,7 +225,7 @@ extension Stage {
         tellGuardOfProcess(after: order, didFail: didFail)
         var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
-        outcome.source = try Words(command).sourceView()
+        outcome.source = try Words(command).sourceView().map { compared($0, for: order) }
         outcome.diskSurvey = command["survey"].map(spaced)
         outcome.idleSessions = try Words(command).optional("idle") ?? 0
         outcome.freeSlots = try Words(command).optional("free-slots").map { [FreeSlots(count: $0)] } ?? []
@@ -259,7 +264,7 @@ extension Stage {
         case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
         case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource,
-            .clients:
+            .clients, .compareWAL:
             break
         }
     }

@@ -38,6 +38,10 @@ import Testing
 /// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
 ///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
+/// - `wal same|twin|gone|silent` what each later comparison of WAL finds; `partner [source=3:0/500]` what the
+///   other site answers from now on
+/// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
+///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()
@@ -69,6 +73,9 @@ final class Stage {
     /// Which start of each peer speaks, and how far its state has got; nonce 7 and nothing said if not here.
     var lives: [MemberID: (nonce: BootNonce, life: StateSequence)] = [:]
     var sequence: UInt64 = 0
+    var upstreamWAL = UpstreamWAL.same
+    /// What the other site answers to a promoted cluster; nil while Postgres does not run there.
+    var partnerView: SourceView?
 
     /// What must never happen and did; a test fails on the first.
     var complaints: [String] = []
@@ -165,7 +172,7 @@ final class Stage {
         case .armGuard(let epoch, let deadline, let suspends): arm(epoch, deadline, suspends: suspends)
         case .disarmGuard(let epoch): disarm(epoch)
         case .killPostgres: kill()
-        case .postgres(let job, let order): orders.append((job, order))
+        case .postgres(let job, let order): if !answersAtOnce(order, job) { orders.append((job, order)) }
         case .send(let envelope, .member(let member)): answer(envelope, as: member)
         case .storePromise, .send, .cancelOrder, .route, .connect, .answer, .record, .exit, .startOver,
             .orderProxies:

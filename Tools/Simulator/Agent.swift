@@ -160,6 +160,7 @@ final class Agent {
     /// What the product's watch over its probes does, with one probe of each kind a second.
     private func watchHealth(after delay: Duration) {
         world.schedule.add(after: delay, for: process) { [self] in
+            meetNamesakes()
             let postgres = machine.postgres
             if postgres.server != nil, !postgres.hangs, !postgres.isHalted { answeredAt = machine.now }
             if postgres.server != nil, !machine.doesStorageHang { writtenAt = machine.now }
@@ -263,6 +264,10 @@ final class Agent {
 
     private func store(_ state: DurableState) {
         world.observe(.persisted(machine, from: durable, to: state))
+        // A forced quorum voids the votes that a restored state has forgotten.
+        if Generation(of: state.hard.term) > Generation(of: durable.hard.term) {
+            machine.isRolledBack = false
+        }
         durable = state
         machine.stored(state)
     }
@@ -351,9 +356,12 @@ final class Agent {
     }
 
     /// A message on a link that the sender's agent (in its life `life`) opened to us.
-    func receive(_ envelope: Envelope, from sender: Sender, of peer: Machine, life: Int) {
+    func receive(
+        _ envelope: Envelope, from sender: Sender, at origin: LinkOrigin, of peer: Machine, life: Int
+    ) {
         guard process.isRunning else { return }
         // One number per peer and life of its agent, the same at each message.
-        feed(.received(envelope, from: sender, channel: Channel(peer.index) << 32 | Channel(life)))
+        let channel = Channel(peer.index) << 32 | Channel(life)
+        feed(.received(envelope, from: sender, channel: channel, origin: origin))
     }
 }

@@ -8,7 +8,8 @@ enum Describe {
     static func event(_ event: NodeEvent) -> String {
         switch event {
         case .tick: "tick"
-        case .received(let envelope, let sender, _): "\(sender.member) \(body(envelope.body))"
+        case .received(let envelope, let sender, _, _): "\(sender.member) \(body(envelope.body))"
+        case .metNamesake: "met a namesake"
         case .persisted(let token): "persisted \(token)"
         case .stateUnwritten(let trouble):
             trouble.map { "the disk refuses: \($0)" } ?? "the disk takes writes"
@@ -136,6 +137,7 @@ enum Describe {
         case .stop: "stop"
         case .freeze: "freeze"
         case .follow(let upstream): "follow \(upstream.member) as \(upstream.applicationName)"
+        case .compareWAL(let plan): "compare \(plan.own) with \(plan.upstream.address)"
         case .promote(let plan): "promote to timeline \(plan.timeline)"
         case .clone(let plan): "clone from \(plan.source.member)"
         case .rewind(let plan): "rewind to \(plan.source.member), \(plan.divergence)"
@@ -143,7 +145,7 @@ enum Describe {
         case .tendSlots: "tend slots"
         case .fetchSlots: "fetch slots"
         case .fetchWAL: "fetch WAL"
-        case .surveySource: "survey the source"
+        case .surveySource(let plan): plan.purpose == .partner ? "ask the partner" : "survey the source"
         case .clients(let step): "clients: \(step)"
         case .checkpoint: "checkpoint"
         case .makeRoom: "make room"

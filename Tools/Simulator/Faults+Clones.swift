@@ -18,7 +18,9 @@ extension World {
         for (original, address) in zip(originals, addresses) {
             var settings = original.settings
             if !keepsAddress { settings.member.address = address }
-            if findsClones { settings.seeds = addresses.map { PeerAddress(member: nil, host: $0, port: 5501) } }
+            if findsClones {
+                settings.seeds = addresses.map { PeerAddress(member: nil, host: $0, port: 5501) }
+            }
             let clone = Machine(clones, index: network.machines.count, settings: settings, clockDrift: 0)
             clone.hiddenAddress = keepsAddress ? address : nil
             clones.add(clone)
@@ -32,11 +34,11 @@ extension World {
     }
 
     /// Whether a member that runs has a problem of this kind whose cause contains the text.
-    func hasProblem(_ kind: String, naming text: String) -> Bool {
+    func hasProblem(_ kind: ProblemKind, naming text: String) -> Bool {
         machines.contains { machine in
             machine.agent.node?.status(at: machine.now).problemList.contains { problem in
                 ([problem] + problem.consequences).contains {
-                    $0.kind == kind && $0.cause.split(separator: " ").contains { $0.hasPrefix(text) }
+                    $0.isOf(kind) && $0.cause.split(separator: " ").contains { $0.hasPrefix(text) }
                 }
             } == true
         }
@@ -51,7 +53,9 @@ extension Faults {
     func cloneMachines() {
         guard world.neighbours.count < Faults.mostSets, doOriginalsAnswer else { return }
         let all = world.machines.filter { !$0.isForeign }
-        let chosen = random.chance(0.4) ? all : random.chance(0.5) ? [victim()] : all.filter { _ in random.chance(0.5) }
+        let chosen =
+            random.chance(0.4)
+            ? all : random.chance(0.5) ? [victim()] : all.filter { _ in random.chance(0.5) }
         guard !chosen.isEmpty, !chosen.contains(where: \.isForeign) else { return }
         let isIsolated = random.chance(0.4)
         let clones = world.clone(
@@ -66,7 +70,9 @@ extension Faults {
     /// connected at such a time, and no other fault begins until they have met the originals.
     private func connect(_ clones: World, hasRun: Bool) {
         guard world.troubles else { return }
-        guard doOriginalsAnswer else { return later(.seconds(3)) { [self] in connect(clones, hasRun: hasRun) } }
+        guard doOriginalsAnswer else {
+            return later(.seconds(3)) { [self] in connect(clones, hasRun: hasRun) }
+        }
         world.note("the clones in \(clones.domain) can reach the originals")
         isolatedClones.removeAll { $0 === clones }
         world.network.separate(clones.machines, from: world.machines, false)
@@ -92,7 +98,7 @@ extension Faults {
         for clone in clones.machines {
             if clone.postgres.isAlive {
                 world.fail(CloneChecker.name, "Postgres runs on \(clone.label), whose original answers")
-            } else if !world.hasProblem("clone-refused", naming: clone.address) {
+            } else if !world.hasProblem(.duplicateMachine, naming: clone.address) {
                 world.fail(CloneChecker.name, "no alarm names the clone at \(clone.address)")
             }
         }

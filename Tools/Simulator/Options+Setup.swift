@@ -1,4 +1,5 @@
 import Consensus
+import Supervision
 
 extension Options {
     /// What stands beside the cluster in a random world.
@@ -33,7 +34,7 @@ extension Options {
         (deadMemberRemoval, provesReadiness, archives, bulks) = (nil, false, false, [])
         faultInterval = .seconds([15, 30, 60].randomElement(using: &random) ?? 30)
         guard setup == .sites else { return faults[.cloneMachines] = 2 + faults.values.reduce(0, +) / 2 }
-        hasSecondSite = true
+        (hasSecondSite, timelineGap) = (true, random.chance(0.7) ? 0 : 10)
         (members, elsewhere, joiners, tags, zones) = (min(members, 3), 0, 0, [:], [:])
         (lease, replicationRate) = (max(lease, .seconds(2)), max(replicationRate, 10 << 20))
     }

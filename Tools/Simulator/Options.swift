@@ -104,6 +104,9 @@ public struct Options: Hashable, Sendable {
     public var hasSource = false
     /// A second site begins as a standby cluster of this one, and an operator moves the writes between them.
     public var hasSecondSite = false
+    /// How many timeline numbers the promotion of a site leaves out. With none, as in release 0.5 and in
+    /// plain PostgreSQL, two sites often take the same number.
+    public var timelineGap: Timeline = 10
     public var synchronousMode = Durability.Mode.off
     public var syncDrop: Duration = .seconds(3)
     /// Whether the standbys of the other region count for commits too.

@@ -107,7 +107,7 @@ extension OrderLane {
     }
 
     /// Why the source won't give a base backup; nil when it will.
-    private func refusal(of source: Machine, _ upstream: Upstream, _ systemIdentifier: UInt64) -> String? {
+    func refusal(of source: Machine, _ upstream: Upstream, _ systemIdentifier: UInt64) -> String? {
         guard world.network.connects(machine.index, source.index, .replication),
             source.postgres.postmaster.isRunning, let server = source.postgres.server,
             server.phase == .primary || server.phase == .standby, let theirs = source.postgres.directory

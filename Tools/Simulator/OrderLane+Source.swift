@@ -13,13 +13,17 @@ struct SourceRun {
 extension OrderLane {
     func survey(_ plan: SourceSurvey) -> SourceView {
         var view = SourceView()
-        let own = postgres.server?.phase == .standby && !plan.onlyAsks ? postgres.directory?.log : nil
+        let own =
+            postgres.server?.phase == .standby && plan.purpose == .following ? postgres.directory?.log : nil
         (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
         func rank(_ server: SourceView.Server) -> (Int, Timeline, LSN) {
             (server.isPrimary ? 1 : 0, server.position.timeline, server.position.lsn)
         }
         view.server = plan.hosts.compactMap { ask($0, &view) }.max { rank($0) < rank($1) }
-        if plan.onlyAsks { return view }
+        if let end = plan.own, let server = view.server, server.systemIdentifier == plan.systemIdentifier {
+            view.comparison = world.machine(at: server.host.address).flatMap { compare(end, with: $0) }
+        }
+        guard plan.purpose == .following else { return view }
         if let server = view.server, server.isPrimary, let host = world.machine(at: server.host.address) {
             machine.watchedRun = SourceRun(
                 host: host.index, postmasterLife: host.postgres.postmaster.life,
@@ -32,6 +36,27 @@ extension OrderLane {
             view.port.lapse = life == run.postmasterLife ? nil : "it took connections"
         }
         return view
+    }
+
+    /// - Returns: nil when the upstream does not answer.
+    func compare(_ plan: WALComparisonPlan) -> WALComparison? {
+        guard let host = world.machine(at: plan.upstream.address),
+            refusal(of: host, plan.upstream, plan.systemIdentifier) == nil
+        else { return nil }
+        return compare(plan.own, with: host)
+    }
+
+    private func compare(_ end: Position, with host: Machine) -> WALComparison? {
+        guard let mine = postgres.directory?.log, let theirs = host.postgres.directory?.log else {
+            return nil
+        }
+        let wal = world.wal
+        let own = WALHistory(end: end, forks: wal.forks(leadingTo: mine).filter { $0.child <= end.timeline })
+        let other = WALHistory(end: wal.position(of: theirs), forks: wal.forks(leadingTo: theirs))
+        return WALComparison(own: own, theirs: other) { position in
+            if position.lsn < host.postgres.oldestWAL ?? .zero { return nil }
+            return wal.prefix(of: mine, upTo: position.lsn) == wal.prefix(of: theirs, upTo: position.lsn)
+        }
     }
 
     /// - Returns: nil when the host does not answer. The view gets a doubt unless it refuses connections.

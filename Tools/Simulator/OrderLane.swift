@@ -93,6 +93,11 @@ final class OrderLane {
         case .fetchSlots, .makeRoom: after(.milliseconds(2)) { done(.done) }
         case .surveySource(let plan):
             after(time(5, upTo: 50)) { [self] in finish(job, .done, source: survey(plan)) }
+        case .compareWAL(let plan):
+            after(time(5, upTo: 50)) { [self] in
+                let found = failing ? nil : compare(plan)
+                finish(job, found == nil ? .failed("could not connect") : .done, comparison: found)
+            }
         case .tendSlots(let care):
             after(.milliseconds(2)) { [self] in
                 postgres.maintain(care.archiveHold)
@@ -108,22 +113,22 @@ final class OrderLane {
 
     private func finish(
         _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
-        source: SourceView? = nil
+        source: SourceView? = nil, comparison: WALComparison? = nil
     ) {
         if current == job { current = nil }
         background.removeAll { $0 == job }
         cancelled.removeAll { $0 == job }
-        report(job, result, archive: archive, source: source)
+        report(job, result, archive: archive, source: source, comparison: comparison)
         next()
     }
 
     private func report(
         _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
-        source: SourceView? = nil
+        source: SourceView? = nil, comparison: WALComparison? = nil
     ) {
         world.note(machine, "order \(job) ends: \(Describe.result(result))")
         var outcome = PostgresOutcome(result: result, report: postgres.report())
-        (outcome.archive, outcome.source) = (archive, source)
+        (outcome.archive, outcome.source, outcome.comparison) = (archive, source, comparison)
         if postgres.isWritable, let oldest = postgres.oldestWAL {
             outcome.slots = SlotReport(era: "\(postgres.postmaster.life)")
             outcome.slots?.oldestLog = oldest

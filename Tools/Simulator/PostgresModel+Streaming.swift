@@ -110,7 +110,9 @@ extension PostgresModel {
             return world.wal.refusal(of: mine.log, by: theirs.log)?.rawValue
         }
         guard let configuration = theirs.configuration else { return "not configured" }
-        guard configuration.memberAddresses.contains(machine.address) else {
+        guard configuration.memberAddresses.contains(machine.address),
+            configuration.credentials.replicationRole == upstream.role
+        else {
             return "no pg_hba.conf entry"
         }
         guard configuration.slots.contains(upstream.slot) else {
@@ -177,7 +179,8 @@ extension PostgresModel {
         let way = world.network.streamDelay(machine.index, standby, &world.random)
         let delay = way + (isThrottled ? PostgresModel.chunkInterval : .zero)
         deliver(
-            world.wal.prefix(of: log, upTo: upTo), to: world.network.machines[standby], sender.receiver, after: delay)
+            world.wal.prefix(of: log, upTo: upTo), to: world.network.machines[standby], sender.receiver,
+            after: delay)
     }
 
     private func deliver(_ part: Log, to standby: Machine, _ receiver: Int, after delay: Duration) {

@@ -50,7 +50,13 @@ extension Cluster {
 
     /// Asks until the leader has decided, as the command line does.
     public func demoteCluster(at member: MemberID) -> CommandAnswer? {
-        decision(on: Self.demotion, at: member)
+        let plan = planDemotion(at: member)
+        return plan?.verdict == .accepted ? decision(on: Self.demotion, at: member) : plan
+    }
+
+    /// The dry run with which the command line begins.
+    public func planDemotion(at member: MemberID) -> CommandAnswer? {
+        decision(on: .demoteCluster(source: Machine.sourceLogin, dryRun: true), at: member)
     }
 
     private static let demotion = Command.demoteCluster(source: Machine.sourceLogin, dryRun: false)

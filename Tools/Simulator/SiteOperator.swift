@@ -32,7 +32,8 @@ final class SiteOperator {
 
     init(_ world: World, _ own: Faults, judgedBy judge: SiteChecker) {
         random = SeededRandom(seed: world.seed ^ 0x4F50_4552_4154)
-        let second = world.addSecondSite(members: random.chance(0.3) ? 1 : world.options.members, judgedBy: judge)
+        let second = world.addSecondSite(
+            members: random.chance(0.3) ? 1 : world.options.members, judgedBy: judge)
         (sites, faults, self.judge) = ([world, second], [own, Faults(second)], judge)
     }
 
@@ -54,7 +55,8 @@ final class SiteOperator {
             // Whole procedures mostly begin where they should, and single commands anywhere.
             let isProcedure = [.drill, .shutDown, .disaster].contains(action) && random.chance(0.8)
             let writing = sites.filter { $0.openPrimary != nil }
-            let site = (isProcedure && !writing.isEmpty ? writing : sites).randomElement(using: &random) ?? first
+            let site =
+                (isProcedure && !writing.isEmpty ? writing : sites).randomElement(using: &random) ?? first
             actions += 1
             first.note("the operator: \(action) at \(site.domain)")
             perform(action, at: site, then: actSoon)
@@ -146,12 +148,15 @@ final class SiteOperator {
         later(.seconds(1)) { [self] in
             watchForSplitBrain()
             let primaries = sites.compactMap(\.openPrimary)
-            guard primaries.count == 2, first.network.connects(primaries[0].index, primaries[1].index, .replication)
+            guard primaries.count == 2,
+                first.network.connects(primaries[0].index, primaries[1].index, .replication)
             else { return split = nil }
             let agents = primaries.map(\.agent.nonce)
             if split?.agents != agents { split = (agents, first.now) }
             guard let since = split?.since, first.now - since > Self.alarmLimit else { return }
-            if sites.contains(where: { $0.hasProblem("split-brain", naming: other(than: $0).openPrimary?.address ?? "") }) {
+            if sites.contains(where: {
+                $0.hasProblem(.splitBrain, naming: other(than: $0).openPrimary?.address ?? "")
+            }) {
                 return split = nil
             }
             first.fail(judge.name, "both sites have accepted writes since \(since), and no alarm says so")
@@ -167,7 +172,8 @@ final class SiteOperator {
         while complaint != nil, first.now < deadline, first.violation == nil, !first.isExhausted {
             first.run(until: first.now + .seconds(15))
             let writer = sites.first { $0.openPrimary != nil }
-            complaint = writer.map { Settled.complaint(in: $0) ?? other(than: $0).complaint(following: $0) }
+            complaint =
+                writer.map { Settled.complaint(in: $0) ?? other(than: $0).complaint(following: $0) }
                 ?? "no site accepts writes"
             if complaint != nil { repair(writer) }
             if complaint == nil, let writer, let log = writer.openPrimary?.postgres.directory?.log,
@@ -198,7 +204,9 @@ final class SiteOperator {
         let own = sites.filter { $0.newestCommitted?.document.followsSource == false }
         guard let site = (own.isEmpty ? sites : own).randomElement(using: &random) else { return }
         guard site.newestCommitted?.document.refusesWrites == false else { return promote(site, force: true) }
-        guard site.machines.contains(where: { $0.agent.node?.decision.rule == "unfollowed-source" }) else { return }
+        guard site.machines.contains(where: { $0.agent.node?.decision.rule == "unfollowed-source" }) else {
+            return
+        }
         judge[site].mustStayClosed = false
         for machine in site.machines {
             machine.setSource(nil)

@@ -35,16 +35,21 @@ extension World {
     /// Repeats the command until it is accepted or refused, as the command line does.
     ///
     /// - Parameter done: gets nil when the command has timed out.
-    func insist(on command: Command, until deadline: WorldTime? = nil, _ done: @escaping (CommandAnswer?) -> Void) {
+    func insist(
+        on command: Command, until deadline: WorldTime? = nil, _ done: @escaping (CommandAnswer?) -> Void
+    ) {
         let deadline = deadline ?? now + .seconds(30)
-        guard now < deadline, let asked = machines.filter(\.agent.process.isRunning).randomElement(using: &random)
+        guard now < deadline,
+            let asked = machines.filter(\.agent.process.isRunning).randomElement(using: &random)
         else { return done(nil) }
         var isAnswered = false
         func take(_ answer: CommandAnswer?) {
             guard !isAnswered else { return }
             isAnswered = true
             if let answer, answer.verdict != .tryAgain { return done(answer) }
-            schedule.add(after: .milliseconds(150), for: nil) { [self] in insist(on: command, until: deadline, done) }
+            schedule.add(after: .milliseconds(150), for: nil) { [self] in
+                insist(on: command, until: deadline, done)
+            }
         }
         ask(command, of: asked, take)
         schedule.add(after: .seconds(6), for: nil) { take(nil) }
@@ -53,7 +58,9 @@ extension World {
     /// Stops the agents one after the other, the primary's last, so that it hands over to nobody.
     func shutDown(_ done: @escaping () -> Void) {
         let running = machines.filter(\.agent.process.isAlive)
-        guard let next = running.first(where: { !$0.postgres.isWritable }) ?? running.first else { return done() }
+        guard let next = running.first(where: { !$0.postgres.isWritable }) ?? running.first else {
+            return done()
+        }
         ask(.stop, of: next)
         schedule.add(after: .seconds(2), for: nil) { [self] in troubles ? shutDown(done) : done() }
     }
@@ -64,7 +71,8 @@ extension World {
             guard isFollowing(machine), let own = machine.postgres.directory?.log,
                 let theirs = source.openPrimary?.postgres.directory?.log, wal.contains(own, in: theirs)
             else {
-                return "\(machine.label) does not follow: \(machine.agent.node.map { "\($0.decision)" } ?? "")"
+                return
+                    "\(machine.label) does not follow: \(machine.agent.node.map { "\($0.decision)" } ?? "")"
             }
         }
         return nil

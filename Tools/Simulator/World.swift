@@ -124,6 +124,7 @@ final class World {
                 replicationRole: "replication", replicationPassword: "r"),
             agentVersion: "simulated")
         settings.source = options.hasSource ? Machine.sourceLogin : nil
+        settings.timelineGap = options.timelineGap
         settings.deadMemberRemoval = options.deadMemberRemoval
         (settings.freshKey, settings.initial.tls) = ("key of \(id)", options.beginsWithTLS)
         (settings.drainTimeout, settings.initial.keepsSessions) = (
@@ -157,7 +158,7 @@ final class World {
     /// Sends an envelope on a link of the sender's own, or as an answer on the link that the peer's agent
     /// opened in its life `channelLife`.
     func transmit(_ envelope: Envelope, from: Machine, to: Machine, on channelLife: Int?) {
-        // The link between two agents of one name is refused.
+        // The link between two agents of one name is refused, which `Agent.meetNamesakes` models.
         guard from.id != to.id else { return }
         let letter = Letter(envelope)
         observe(.sent(from, letter, to: to))
@@ -166,14 +167,16 @@ final class World {
         if let channelLife, to.agent.process.life != channelLife { return }
         let sender = from.agent.sender
         let senderLife = from.agent.process.life
+        var origin = from.linkOrigin
         for delay in network.deliveries(from.index, to.index, &random) {
             schedule.add(after: delay, for: to.agent.process) { [self] in
                 if to.world === self { observe(.delivered(to, letter, from: from)) }
                 if meter != nil { meter?.received[to.index] += 1 }
+                origin.links = to.agent.links(to: sender)
                 if channelLife != nil {
-                    to.agent.feed(.received(letter.envelope, from: sender, channel: nil))
+                    to.agent.feed(.received(letter.envelope, from: sender, channel: nil, origin: origin))
                 } else {
-                    to.agent.receive(letter.envelope, from: sender, of: from, life: senderLife)
+                    to.agent.receive(letter.envelope, from: sender, at: origin, of: from, life: senderLife)
                 }
             }
         }

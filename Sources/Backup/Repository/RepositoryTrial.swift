@@ -112,7 +112,9 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         try RepositoryDirectory(repository)?.make()
         let found = try bench.stanzas()
         if let other = found.first(where: { $0 != repository.stanza }) {
-            throw foreign("(stanza \(other))")
+            throw foreign(
+                "(stanza \(other), and this cluster's is \(repository.stanza); two sites can share a "
+                    + "repository only if they have the same cluster_name)")
         }
         // On a stanza that exists this only compares.
         if found.contains(repository.stanza) { try create(repository.stanza, bench) }

@@ -35,6 +35,51 @@ extension Connection {
     func tryStreaming(from position: Position, slot: String? = nil, until deadline: Deadline)
         throws(PostgresError)
     {
+        try streamWAL(from: position, slot: slot, until: deadline) { _ in false }
+    }
+
+    /// Reads WAL that the walsender's server has flushed. Drop the session then.
+    ///
+    /// - Returns: nil when the server has removed that WAL.
+    func readWAL(from position: Position, count: Int, until deadline: Deadline) throws(PostgresError)
+        -> [UInt8]?
+    {
+        var bytes: [UInt8] = []
+        do {
+            try streamWAL(from: position, slot: nil, until: deadline) { piece in
+                bytes += piece.prefix(count - bytes.count)
+                return bytes.count < count
+            }
+        } catch {
+            guard error.state?.code == "58P01" else { throw error }
+            return nil
+        }
+        guard bytes.count == count else { throw PostgresError(.timedOut, "reading WAL from \(position)") }
+        return bytes
+    }
+
+    /// The history file of a timeline, from a walsender. It is empty for timeline 1, and when the server
+    /// lacks the file, as after a restore from a backup.
+    func timelineHistory(of timeline: Timeline, until deadline: Deadline = .after(.seconds(3)))
+        throws(PostgresError) -> TimelineHistory
+    {
+        guard timeline > 1 else { return TimelineHistory(parsing: "") }
+        do {
+            let text = try command("TIMELINE_HISTORY \(timeline)", until: deadline).first?.last
+            return TimelineHistory(parsing: text.flatMap(\.self) ?? "")
+        } catch {
+            guard error.state?.code == "58P01" else { throw error }
+            return TimelineHistory(parsing: "")
+        }
+    }
+
+    /// Returns when `take` wants no more WAL, when the timeline ends, or at the deadline.
+    private func streamWAL(
+        from position: Position, slot: String?, until deadline: Deadline,
+        _ take: (UnsafeRawBufferPointer) -> Bool
+    ) throws(PostgresError) {
+        // An XLogData message begins with its type, two LSNs and a time.
+        let headerBytes = 25
         let doing = "streaming from \(position)"
         let start = "START_REPLICATION " + (slot.map { "SLOT \($0) " } ?? "")
         guard PQsendQuery(connection, start + "\(position.lsn) TIMELINE \(position.timeline)") == 1,
@@ -45,7 +90,11 @@ extension Connection {
             var message: UnsafeMutablePointer<CChar>?
             if isCopying, case let length = PQgetCopyData(connection, &message, 1), length != 0 {
                 defer { PQfreemem(message) }
-                if length > 0, message?.pointee == CChar(UInt8(ascii: "w")) { return }
+                if length >= headerBytes, let message, message.pointee == CChar(UInt8(ascii: "w")) {
+                    let wal = UnsafeRawBufferPointer(
+                        start: message + headerBytes, count: Int(length) - headerBytes)
+                    if !take(wal) { return }
+                }
                 isCopying = length > 0
             } else if !isCopying, PQisBusy(connection) == 0 {
                 guard let result = PQgetResult(connection) else { return }

@@ -16,7 +16,7 @@ extension OperationContext {
             outcome.damagedFiles = (error as? BaseBackup.Damage)?.files
         }
         // A report costs more than an idle member's round of slots, and the poller looks right afterwards.
-        if case .tendSlots = order, outcome.result == .done { return outcome }
+        if order.kind == .tendSlots || order.kind == .askPartner, outcome.result == .done { return outcome }
         outcome.report = Self.report(by: statusQuery)
         return outcome
     }
@@ -46,6 +46,9 @@ extension OperationContext {
             }
         case .freeze: try Freeze().run(in: self)
         case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
+        case .compareWAL(let plan):
+            found.comparison = try CompareWAL(own: plan.own, context: self).run(
+                with: plan.upstream, of: plan.systemIdentifier)
         case .promote(let plan): return try Promote(plan: plan).run(in: self)
         case .clone(let plan):
             try verified.cloneFiles.withLock { _ in try Clone(plan: plan, context: self).run() }

@@ -18,6 +18,7 @@ public final class PostgresExecutor {
     private let checkpoints: OperationLane
     private let archive: OperationLane
     private let upgrade: OperationLane
+    private let partner: OperationLane
     private let verified = Verified()
     private var running: [JobID: (cancellation: Cancellation, renewal: LoginRenewal)] = [:]
     private var login: MemberLogin?
@@ -45,6 +46,7 @@ public final class PostgresExecutor {
         checkpoints = try OperationLane("pg-checkpoint", loop, instance, keepsSession: false)
         archive = try OperationLane("pg-archive", loop, instance, keepsSession: false)
         upgrade = try OperationLane("pg-upgrade", loop, instance, keepsSession: false)
+        partner = try OperationLane("pg-partner", loop, instance, keepsSession: false)
     }
 
     /// - Parameters:
@@ -71,6 +73,7 @@ public final class PostgresExecutor {
             case .checkpoint: checkpoints
             case .archive: archive
             case .upgrade: upgrade
+            case .partner: partner
             }
         let work: @Sendable () -> PostgresOutcome = {
             [instance, guardEndpoint, verified, catalogArchives, listenerMark] in
@@ -106,7 +109,7 @@ public final class PostgresExecutor {
     /// `LeftoverWAL` needs `pg_wal` as the former primary has left it.
     private static func endsLeftoverWAL(_ order: PostgresOrder) -> Bool {
         switch order {
-        case .follow, .freeze: false
+        case .follow, .freeze, .compareWAL: false
         default: order.kind.lane == .foreground
         }
     }
@@ -163,7 +166,7 @@ public final class PostgresExecutor {
     public func stop() {
         for operation in running.values { operation.cancellation.cancel() }
         rest.cancel()
-        for lane in [foreground, background, checkpoints, archive, upgrade] { lane.thread.stop() }
+        for lane in [foreground, background, checkpoints, archive, upgrade, partner] { lane.thread.stop() }
     }
 }
 

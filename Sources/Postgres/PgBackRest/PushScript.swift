@@ -95,7 +95,10 @@ package struct PushScript {
         guard let said = try? Files.readText(logFile), !said.allSatisfy(\.isWhitespace) else { return nil }
         var advice = ""
         if said.contains("different checksum") {
-            advice = "; another Postgres archives this timeline: stop it, then run `matriarch switchover`"
+            advice =
+                "; another Postgres archives this timeline. If that is the other site, first run `matriarch "
+                + "cluster demote` at the site whose writes you give up, and otherwise stop it. Then run "
+                + "`matriarch switchover` where the writes stay"
         } else if said.contains("FileMissingError"), said.contains("archive.info") {
             advice = PgBackRest.adviceOnEmptiness
         }

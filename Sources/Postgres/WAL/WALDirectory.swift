@@ -205,10 +205,14 @@ package struct WALDirectory {
     func reserve(_ timeline: Timeline, from current: Timeline) throws(SystemError) {
         _ = try removeHistories { $0 >= timeline }
         guard current < timeline else { return }
-        for number in current + 1..<timeline {
-            let file = "\(path)/\(WALNames.history(number))"
-            if Files.exists(file) { continue }
-            try Files.replaceDurably(file, Array(Self.placeholder.utf8))
+        let missing = (current + 1..<timeline).map { "\(path)/\(WALNames.history($0))" }.filter {
+            !Files.exists($0)
         }
+        guard let first = missing.first else { return }
+        try Files.replaceDurably(first, Array(Self.placeholder.utf8))
+        guard missing.count > 1 else { return }
+        // The promotion of a site skips dozens of numbers while clients wait, and links need only one sync.
+        for file in missing.dropFirst() { try Files.link(first, to: file) }
+        try Files.syncDirectory(path)
     }
 }

@@ -30,6 +30,12 @@ struct WALEnd {
         return nil
     }
 
+    /// Where the last record ends that is complete in this segment; nil when the segment is not written.
+    func read(inSegment number: UInt64) throws(SystemError) -> LSN? {
+        guard let first = try page(at: number * segmentBytes) else { return nil }
+        return lastRecordEnd(in: try lastPage(from: first))
+    }
+
     private struct Page {
         let address: UInt64
         let content: [UInt8]

@@ -156,7 +156,10 @@ final class Worker: @unchecked Sendable {
         }
         if purpose == .writes { armCut() }
         keeper.follow(new)
-        if !queue.isEmpty, !isFailing, new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
+        guard !queue.isEmpty else { return }
+        // Clients that wait when the site stops taking writes are refused, so that they try the other site.
+        let isRefusing = holdReason == StandingHold.lasting.rawValue
+        if isRefusing || !isFailing && new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 
     /// Ends the sessions with any other target than the directive's. Read sessions stay once their server has

@@ -34,6 +34,7 @@ final class DocumentView: Sendable {
     let followsSource: Bool
     /// The cluster is demoted, and its source is not promoted yet.
     let isDemoting: Bool
+    let hasPartner: Bool
     /// Freezes of this term and of earlier ones are over.
     let thawedTerm: Term
     let isReleased: Bool
@@ -53,6 +54,7 @@ final class DocumentView: Sendable {
         primary = document?.primary
         followsSource = document?.followsSource ?? false
         isDemoting = document?.demotion != nil
+        hasPartner = document?.partner != nil
         thawedTerm = max(document?.primary?.epoch ?? 0, max(document?.sourceSince ?? 0, 1) - 1)
         // The leader of a standby cluster has never been primary.
         let hasBeenPrimary = document?.source == nil || document?.primary?.epoch != 0

@@ -38,6 +38,7 @@ struct Jobs: Sendable {
     private(set) var checkpoint: Job?
     private(set) var archive: Job?
     private(set) var upgrade: Job?
+    private(set) var partner: Job?
     /// At most one for each kind, the newest last. Two kinds that fail in turn keep their own backoff.
     private var failures: [Failure] = []
     private var nextID: JobID = 1
@@ -101,7 +102,7 @@ struct Jobs: Sendable {
     /// - Parameter error: nil when the order succeeded.
     /// - Returns: nil when no such job runs.
     mutating func finished(_ id: JobID, error: String?, at now: Instant) -> Job? {
-        let running = [background, checkpoint, archive, upgrade, foreground]
+        let running = [background, checkpoint, archive, upgrade, partner, foreground]
         guard let job = running.first(where: { $0?.id == id }) ?? nil else { return nil }
         let (kind, count) = (job.order.kind, failureCount(of: job.order.kind))
         self[kind.lane] = nil
@@ -116,7 +117,9 @@ struct Jobs: Sendable {
     mutating func postgresStarted() { forgetFailures(of: [.startStandby, .startPrimary]) }
 
     /// Failures on the old data say nothing about the new data.
-    mutating func dataReplaced() { forgetFailures(of: [.startStandby, .startPrimary, .rewind, .freeze]) }
+    mutating func dataReplaced() {
+        forgetFailures(of: [.startStandby, .startPrimary, .rewind, .freeze, .compareWAL])
+    }
 
     private mutating func forgetFailures(of kinds: [OrderKind]) {
         failures.removeAll { kinds.contains($0.kind) }
@@ -130,6 +133,7 @@ struct Jobs: Sendable {
             case .checkpoint: checkpoint
             case .archive: archive
             case .upgrade: upgrade
+            case .partner: partner
             }
         }
         set {
@@ -139,6 +143,7 @@ struct Jobs: Sendable {
             case .checkpoint: checkpoint = newValue
             case .archive: archive = newValue
             case .upgrade: upgrade = newValue
+            case .partner: partner = newValue
             }
         }
     }

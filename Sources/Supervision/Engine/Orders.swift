@@ -24,7 +24,8 @@ extension Node {
     mutating func recordStart(of order: PostgresOrder) {
         func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
         switch order {
-        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients:
+        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients,
+            .compareWAL:
             return
         case .fetchSlots(let plan):
             let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"

@@ -60,6 +60,7 @@ extension Node {
         } else {
             addresses += settings.seeds + joining.hintedPeers
         }
+        if let own = addressToSearch, !addresses.contains(own) { addresses.append(own) }
         if peers.link(to: addresses) { emit(.connect(peers.links)) }
     }
 

@@ -2,23 +2,34 @@ import Consensus
 
 /// Messages from peers.
 extension Node {
-    mutating func receive(_ envelope: Envelope, from sender: Sender, on channel: Channel?) {
-        if let channel { peers.linked(by: sender.member, on: channel) }
+    mutating func receive(
+        _ envelope: Envelope, from sender: Sender, at origin: LinkOrigin, on channel: Channel?
+    ) {
         if let document, let cluster = envelope.cluster, cluster != document.clusterID {
             record(.wrongCluster, .warning, "\(sender.member) belongs to another cluster (\(cluster))")
             return
         }
+        let place = whereabouts(of: sender, origin)
+        if place == .doubtful || envelope.isFromDuplicate == true {
+            return turnAway(sender, origin, on: channel)
+        }
+        if place == .home, isMember(sender) { duplicates.heardAtHome(sender, at: now) }
+        if let verdict = envelope.duplicate, channel == nil, isMember(sender) { return take(verdict) }
+        if duplicates.original != nil { return }
+        if let channel { peers.linked(by: sender.member, on: channel) }
         if document?.isFormer(sender) == true, case .consensus(let message) = envelope.body,
             !raft.isOutdated(by: message)
         {
             return tellRemoved(channel)
         }
         noteVoice(of: sender, nil)
-        if case .rolledBack(let verdict) = envelope.body { return takeVerdict(verdict, from: sender) }
-        if let life = envelope.life, isRolledBack(sender, life) {
-            return tellRolledBack(sender, on: channel)
+        guard passesRollbackCheck(envelope, from: sender, isAtHome: place == .home, on: channel) else {
+            return
         }
-        if rollback.isRolledBack { return }
+        take(envelope, from: sender, on: channel)
+    }
+
+    private mutating func take(_ envelope: Envelope, from sender: Sender, on channel: Channel?) {
         switch envelope.body {
         case .join(let request): takeJoin(request, from: sender, on: channel)
         case .joinAnswer(let answer): takeJoinAnswer(answer, from: sender)
@@ -108,7 +119,7 @@ extension Node {
         }
     }
 
-    private mutating func hear(_ report: MemberReport, from sender: Sender) {
+    mutating func hear(_ report: MemberReport, from sender: Sender) {
         remind(sender, whoReports: report)
         peers.heard(HeardReport(member: sender.member, report: report, at: now, nonce: sender.nonce))
     }

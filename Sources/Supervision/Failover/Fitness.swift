@@ -55,6 +55,7 @@ extension Node {
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }
+        if duplicates.original != nil { return "its machine is a copy of another member's" }
         if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {

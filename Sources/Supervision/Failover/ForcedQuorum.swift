@@ -35,14 +35,14 @@ extension Node {
         in wanted: String?, without told: [MemberID]?, _ consent: Consent?
     ) -> CommandAnswer {
         // A proxy may have missed a longer lease, under which the others still write.
-        guard !rollback.isRolledBack, isMember(identity), !settings.member.isProxy,
+        guard isMember(identity), !settings.member.isProxy,
             let known = raft.hard.accepted?.document,
             known.systemIdentifier != nil
         else {
             return .refused(
                 "\(me) is not a member that can force a quorum: run the command on another member")
         }
-        if let reason = refusalBesideLeader { return .refused(reason) }
+        if let reason = livingOriginal ?? refusalBesideLeader { return .refused(reason) }
         if let answer = prematureForce(known) { return answer }
         let document = newcomers(known).reduce(known) { $0.redescribing($1) }
         let heard = document.members.map(\.id).filter(isReachable)
@@ -63,6 +63,7 @@ extension Node {
         record(
             .forcedQuorum, .alarm,
             "\(consent.by) forced a quorum without \(names(gone)): \(loss.joined(separator: "; "))")
+        if isExcluded { endExclusion() }
         drive(
             .force(
                 document.beginningGeneration(
@@ -73,6 +74,7 @@ extension Node {
 
     private var refusalBesideLeader: String? {
         // A leader that has missed several heartbeats may be gone.
+        if rollback.verdict?.isLed == true { return "a leader admits \(me) again by itself" }
         guard let leader = heardLeader, isLeader || now - raft.lastHeard < raft.timings.lease / 2 else {
             return nil
         }
@@ -83,14 +85,17 @@ extension Node {
 
     /// Tells the operator to try again while an ordinary election may still succeed and lose nothing.
     private func prematureForce(_ document: ClusterDocument) -> CommandAnswer? {
-        if !raft.isForsaken {
+        if !isForsaken {
             let left = raft.timeoutForLeader - (now - raft.lastHeard)
             let reason =
                 "a leader was heard a moment ago: the others have \(left.milliseconds / 1000 + 1) s "
                 + "to elect one"
             return .tryAgain(reason)
         }
-        guard document.voters.isMajority({ isReachable($0) && !hasMoved($0, document) }),
+        guard duplicates.original == nil,
+            document.voters.isMajority({
+                isReachable($0) && !hasMoved($0, document) && !isWaitingAsRolledBack($0)
+            }),
             document.voters.all.contains(where: {
                 isReachable($0) && holdsValidData($0) && isPartOfHistory($0, document)
                     && mayLead($0, document) && !hasMoved($0, document) && isFit($0)
@@ -221,7 +226,9 @@ extension Node {
 
     /// What an operator can do when this member hears neither a leader nor a majority; nil otherwise.
     var forsakenReason: String? {
-        if let moved = relocationBlockage { return "\(moved.reason): \(moved.remedy ?? "")" }
+        if let known = duplicateBlockage ?? rollbackBlockage ?? relocationBlockage {
+            return "\(known.reason): \(known.remedy ?? "")"
+        }
         guard raft.isForsaken, isInCluster, let document = raft.hard.accepted?.document,
             document.systemIdentifier != nil, !document.voters.isMajority(isReachable)
         else { return nil }

@@ -49,7 +49,7 @@ extension Node {
 
     /// The members whose answer is missing; nil when no roll call is under way.
     var absentees: [MemberID]? {
-        guard raft.isBootWaiting, raft.promise == nil, isInCluster, !rollback.isRolledBack else { return nil }
+        guard raft.isBootWaiting, raft.promise == nil, isInCluster, !isExcluded else { return nil }
         // A member with a newer entry may know of members that this one does not.
         return roll?.filter { member in
             rollCall.answers[member].map { $0 > raft.hard.acceptedVersion } ?? true

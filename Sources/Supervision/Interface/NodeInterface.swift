@@ -6,7 +6,10 @@ public enum NodeEvent: Sendable {
     /// `channel` is set when the message came in on a link that the *sender* opened, and answers go back on
     /// that link. It is nil when the message came on a link that this node opened to the address on record.
     /// Only those messages may be votes.
-    case received(Envelope, from: Sender, channel: Channel?)
+    case received(Envelope, from: Sender, channel: Channel?, origin: LinkOrigin = LinkOrigin())
+    /// A link was refused because another agent has this node's name and instance. `dialled` is nil when
+    /// that agent opened the link.
+    indirect case metNamesake(BootNonce, LinkOrigin, dialled: PeerAddress?)
     case persisted(NodeToken)
     /// A write of the state file failed, with the reason; nil once the write has succeeded after all.
     case stateUnwritten(String?)

@@ -52,6 +52,9 @@ public struct NodeSettings: Hashable, Sendable {
     public var replayDelay: Duration?
     /// 256 random bits in hexadecimal: the cluster's key, if this node is the first to need one.
     public var freshKey = ""
+    /// How many timeline numbers a promotion of the site leaves out when this node leads it. The daemon draws
+    /// it at random, so that two sites are unlikely to take the same number.
+    public var timelineGap: Timeline = 10
     /// A cluster that this node bootstraps follows it, and a standby cluster that it leads takes it over.
     public var source: SourceLogin?
     /// The operator's password in `credentials` is not a random one.

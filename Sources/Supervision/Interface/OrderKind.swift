@@ -6,6 +6,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case stop
     case freeze
     case follow
+    case compareWAL = "compare-wal"
     case promote
     case clone
     case rewind
@@ -19,6 +20,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case archive
     case makeRoom = "make-room"
     case surveySource = "survey-source"
+    case askPartner = "ask-partner"
     case prepareUpgrade = "prepare-upgrade"
     case convert
     case relink
@@ -37,16 +39,19 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case archive
         /// The work of a major upgrade beside a running Postgres, which may take hours.
         case upgrade
+        /// The questions to the partner site, whose hosts may be silent for ever.
+        case partner
     }
 
     public var lane: Lane {
         switch self {
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .clone, .rewind,
-            .fetchWAL, .convert, .relink, .install, .undoUpgrade, .drain:
+            .fetchWAL, .convert, .relink, .install, .undoUpgrade, .drain, .compareWAL:
             .foreground
         case .configure, .tendSlots, .fetchSlots: .background
         case .checkpoint, .makeRoom, .surveySource, .prepareClients: .checkpoint
         case .archive: .archive
+        case .askPartner: .partner
         case .prepareUpgrade, .tendUpgrade, .tidyUpgrade: .upgrade
         }
     }
@@ -60,6 +65,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .stop: "stopping Postgres"
         case .freeze: "stopping replication"
         case .follow: "starting replication"
+        case .compareWAL: "comparing its WAL with the upstream's"
         case .promote: "promoting Postgres"
         case .clone: "cloning the data directory"
         case .rewind: "rewinding the data directory"
@@ -73,6 +79,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .archive: "archiving WAL"
         case .makeRoom: "freeing disk space"
         case .surveySource: "asking the source"
+        case .askPartner: "asking the other site"
         case .prepareUpgrade: "preparing the upgrade"
         case .convert: "running pg_upgrade"
         case .relink: "linking its files for the new version"
@@ -93,6 +100,7 @@ extension PostgresOrder {
         case .stop: .stop
         case .freeze: .freeze
         case .follow: .follow
+        case .compareWAL: .compareWAL
         case .promote: .promote
         case .clone: .clone
         case .rewind: .rewind
@@ -104,7 +112,7 @@ extension PostgresOrder {
         case .clients(let step): step.kind
         case .archive: .archive
         case .makeRoom: .makeRoom
-        case .surveySource: .surveySource
+        case .surveySource(let plan): plan.purpose == .partner ? .askPartner : .surveySource
         case .upgrade(let plan): plan.step.kind
         }
     }
@@ -118,7 +126,8 @@ extension PostgresOrder {
         case .rewind(let plan): plan.source
         case .fetchWAL(let plan): plan.source
         case .initialize, .startStandby, .startPrimary, .stop, .freeze, .follow, .promote, .configure,
-            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource, .clients:
+            .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .upgrade, .surveySource, .clients,
+            .compareWAL:
             nil
         }
     }

@@ -24,6 +24,8 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case freeze
     /// Open the gate towards this upstream (also from another one, without a restart).
     case follow(Upstream)
+    /// Find out by their content how much of the local WAL the upstream has. Nothing is changed.
+    case compareWAL(WALComparisonPlan)
     /// Promote on exactly this timeline. The guard must be armed, the gate closed.
     case promote(PromotionPlan)
     /// Replace the data directory by a base backup of the source. The old directory is kept beside the new
@@ -52,7 +54,7 @@ public indirect enum PostgresOrder: Hashable, Codable, Sendable {
     case archive(ArchivePlan)
     /// Free the disk space that the agent can do without, and find what takes the rest.
     case makeRoom(RoomPlan)
-    /// On the leader of a standby cluster: look at the source, and see to the slot there.
+    /// Ask the hosts of another site. The leader of a standby cluster also maintains its slot there.
     case surveySource(SourceSurvey)
     /// One step of a major upgrade.
     case upgrade(UpgradePlan)
@@ -223,6 +225,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var archive: ArchiveOutcome?
     /// After `surveySource`.
     public var source: SourceView?
+    /// After `compareWAL`.
+    public var comparison: WALComparison?
     /// After `tendSlots`: Postgres had given up WAL that was held for the archive.
     public var hasLostHold = false
     /// After `makeRoom`: what takes the disk space and what grows, for people.

@@ -165,9 +165,7 @@ extension Node {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
         }
         if record.kind == .witness { return .refused("\(member) is a \(record.kindName): it holds no data") }
-        if member == me, let other = leadership?.source.last?.view.server.flatMap(otherSystem) {
-            return .refused("the source does not have this cluster's data: \(other)")
-        }
+        if member == me, let refusal = refusalToCloneSource { return refusal }
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }
@@ -181,7 +179,10 @@ extension Node {
         if heard.role == .replica, let refusal = refusalToEndPause(of: [member]) { return refusal }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         self.record(.reinit, .notice, "\(member) is to be cloned again (asked by command)")
-        drive(.propose(document.changing(member) { $0.copiesAsked += 1 }))
+        var next = document.changing(member) { $0.copiesAsked += 1 }
+        // The other members have the leader's former history too, so each must compare its WAL.
+        if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }
+        drive(.propose(next))
         return CommandAnswer(
             verdict: .accepted,
             lines: ["\(member) is cloned again; it can't be promoted until that is done"], target: member)

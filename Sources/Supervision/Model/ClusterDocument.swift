@@ -63,6 +63,8 @@ public struct ClusterDocument: RegisterDocument {
         var formerSourceRole: String?
         var demotion: SourceLogin?
         var sourceSince: Term?
+        var sourceReplacements: Int?
+        var partner: SourceLogin?
         /// Nil unless the cluster has been a standby cluster.
         var keepsOperatorPassword: Bool?
         /// Nil is the default, and 0 is off.
@@ -258,7 +260,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].source }
         set { cell[0].source = newValue }
     }
-    /// The hosts that `standby_source` named when the cluster was promoted.
+    /// The hosts that `standby_source` has named ever since the cluster was promoted.
     var formerSource: [SourceLogin.Host]? {
         get { cell[0].formerSource }
         set { cell[0].formerSource = newValue }
@@ -277,6 +279,16 @@ public struct ClusterDocument: RegisterDocument {
     var sourceSince: Term? {
         get { cell[0].sourceSince }
         set { cell[0].sourceSince = newValue }
+    }
+    /// Counts the times that an operator gave the cluster's data up for a source with another history.
+    var sourceReplacements: Int {
+        get { cell[0].sourceReplacements ?? 0 }
+        set { cell[0].sourceReplacements = newValue }
+    }
+    /// How to log in at the site that this cluster followed, or was to follow, before its promotion.
+    var partner: SourceLogin? {
+        get { cell[0].partner }
+        set { cell[0].partner = newValue }
     }
     /// The operator's role keeps the password that it had at the source, until a rotation.
     var keepsOperatorPassword: Bool {

@@ -47,6 +47,9 @@ public struct DataRecord: Hashable, Codable, Sendable {
     public var lostBranches: [Lineage]?
     /// The system identifier of the data that a major upgrade last began to put in place here.
     public var system: UInt64?
+    /// Set while the WAL may belong to another history than its timeline's number suggests. The data is
+    /// `joining` meanwhile, and gets this state once a comparison has proved the WAL to be the cluster's.
+    public var unproven: DataState?
 
     public init() {}
 }
@@ -68,6 +71,8 @@ public struct DurableState: Hashable, Codable, Sendable {
     public var origin: Belonging?
     /// See `Node.storedBinding`.
     var binding: Relocation.Binding?
+    /// Set once this machine was found to be a copy: the address at which its original answered.
+    var duplicateOf: PeerAddress?
 
     public init(instance: Instance, member: MemberID) {
         self.instance = instance

@@ -40,6 +40,9 @@ public struct Envelope: Hashable, Codable, Sendable {
     public var life: StateSequence?
     public var rollCall: RollCallWord?
     public var claim: AddressClaim?
+    var duplicate: DuplicateVerdict?
+    /// The sender knows that its machine is a copy of the member's.
+    var isFromDuplicate: Bool?
     /// See `Node.compareAlarms`.
     var alarms: SharedAlarms?
     var alarmVersion: Version?

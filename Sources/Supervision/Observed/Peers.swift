@@ -21,6 +21,9 @@ extension Node {
     /// member without a vote never begins.
     var heardLeader: MemberID? { isLeader || now - raft.lastHeard < raft.timings.lease ? raft.leader : nil }
 
+    /// Like `Raft.isForsaken`, but also right for an excluded member, whose Raft is not told the time.
+    var isForsaken: Bool { !isLeader && now - raft.lastHeard >= raft.timeoutForLeader }
+
     func report(of member: MemberID) -> HeardReport? {
         peers.report(of: member)
     }

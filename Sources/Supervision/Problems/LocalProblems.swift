@@ -38,6 +38,8 @@ extension Node {
             found[found.count - 1].stage = refusal.reason
             if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
         }
+        if let splitBrain { found.append(splitBrain) }
+        found += duplicateProblems
         if let stalledChecks { found.append(stalledChecks) }
         if let stalledStop { found.append(stalledStop) }
         if let stuckWrites { found.append(stuckWrites) }

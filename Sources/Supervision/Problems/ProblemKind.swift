@@ -2,6 +2,8 @@
 ///
 /// A cause stands before its consequences, and lists show problems of one severity in this order.
 public enum ProblemKind: String, CaseIterable, Sendable {
+    case splitBrain = "split-brain"
+    case duplicateMachine = "duplicate-machine"
     case noQuorum = "no-quorum"
     case noWrites = "no-writes"
     case wraparound = "wraparound"
@@ -75,6 +77,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     /// The event that tells of the end.
     func ending(on subject: String) -> (kind: EventKind, text: String) {
         switch self {
+        case .splitBrain: (.resolved, "\(subject) no longer sees a primary at the other site")
+        case .duplicateMachine: (.resolved, "\(subject) no longer reports a copy of a member's machine")
         case .noQuorum: (.resolved, "\(subject) hears a majority of the voters again")
         case .noWrites: (.resolved, "clients can write again")
         case .memberLost, .memberStopped: (.resolved, "\(subject) is back")

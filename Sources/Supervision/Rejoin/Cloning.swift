@@ -1,3 +1,5 @@
+import Consensus
+
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",
@@ -31,7 +33,7 @@ extension Rule {
         },
         action: { node in
             var record = node.store.data
-            record.state = .joining
+            (record.state, record.unproven) = (.joining, .joining)
             let past = node.postgres.report?.adoptedHistory ?? []
             if let unknown = node.document?.branchesUnknown(among: past, of: node.me) {
                 record.lostBranches = unknown
@@ -120,21 +122,27 @@ extension Node {
         return plan
     }
 
-    mutating func concludeClone(_ plan: ClonePlan, _ outcome: PostgresOutcome) {
+    mutating func concludeClone(_ plan: ClonePlan, _ outcome: PostgresOutcome, begun: Instant) {
         if let files = outcome.damagedFiles {
             rejoin.cloneMetDamage(in: files, of: plan.source.member, at: now)
         }
         guard outcome.result == .done, store.data.state == .cloning else { return }
         jobs.dataReplaced()
-        becomeJoining()
+        becomeJoining(afterCopySince: begun)
     }
 
-    mutating func becomeJoining() {
+    /// A copy that began before the cluster took over another history must be compared like any other data.
+    mutating func becomeJoining(afterCopySince begun: Instant) {
         rejoin.copied()
         var record = store.data
         record.state = .joining
         record.divergence = nil
-        (record.isStray, record.lostBranches) = (nil, nil)
+        record.isStray = nil
+        if rejoin.isSinceHistoryChange(begun) {
+            (record.lostBranches, record.unproven) = (nil, nil)
+        } else {
+            record.unproven = .joining
+        }
         write(record)
     }
 

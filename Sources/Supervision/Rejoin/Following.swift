@@ -11,7 +11,8 @@ extension Rule {
         why: "Before a standby follows a new timeline, it stops replication to find where its WAL ends.",
         applies: { node in
             node.postgres.report?.gate == .open
-                && (!node.streamsAsDesired && !node.followsDesiredHistory || node.holdsLostBranch)
+                && (!node.streamsAsDesired && !node.followsDesiredHistory || node.holdsLostBranch
+                    || node.store.data.unproven != nil)
         },
         action: { node in
             node.mayTry(.freeze)
@@ -156,7 +157,10 @@ extension Node {
     var followsDesiredHistory: Bool {
         guard let desired = desiredUpstream else { return false }
         guard let followed = postgres.followed else { return isFoundStreaming(from: desired) }
+        // Another host of a source may have other WAL under the same timeline number.
+        let isSameHost = followed.address == desired.address && followed.port == desired.port
         return followed.timeline == desired.timeline && followed.member == desired.member
+            && (isSameHost || desired.foreignParameters == nil)
     }
 
     /// The primary has removed the WAL that this standby needs next. Streaming was tried first, because the

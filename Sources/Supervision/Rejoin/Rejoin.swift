@@ -15,6 +15,11 @@ struct Rejoin: Sendable {
     private var damage: (files: [String], until: Instant)?
     /// `Node.ownReplayLag` when WAL was last fetched for this copy.
     private(set) var lagAtFetch: UInt64?
+    /// The last comparison of the local WAL with an upstream's. It has no plan if the leader made it for a
+    /// demotion.
+    private(set) var comparison: (result: WALComparison, plan: WALComparisonPlan?, at: Instant)?
+    /// When this agent learned that the cluster has taken over another history.
+    private var historyChangedAt: Instant?
     /// On the primary. The turns outlive a term, as the clones do.
     var cloneTurns = CloneTurns()
 
@@ -40,7 +45,22 @@ struct Rejoin: Sendable {
         damagedSources.contains(source) && damage.map { now < $0.until } == true
     }
 
-    mutating func dataGivenUp(for state: DataState) { isRewindAhead = state == .rewinding }
+    /// Whether an order that began then was planned for the cluster's present history.
+    func isSinceHistoryChange(_ begun: Instant) -> Bool { historyChangedAt.map { begun >= $0 } ?? true }
+
+    /// A rewind that has not begun was justified by the former history, so it becomes a clone.
+    mutating func historyChanged(at now: Instant) {
+        (historyChangedAt, comparison, isRewindAhead) = (now, nil, false)
+    }
+
+    mutating func compared(_ result: WALComparison, by plan: WALComparisonPlan?, at now: Instant) {
+        comparison = (result, plan, now)
+    }
+
+    mutating func forgetComparison() { comparison = nil }
+    mutating func dataGivenUp(for state: DataState) {
+        (isRewindAhead, comparison) = (state == .rewinding, nil)
+    }
     mutating func copied() { (isFreshCopy, damagedSources, lagAtFetch) = (true, [], nil) }
     mutating func fetching(atLag bytes: UInt64?) { lagAtFetch = bytes }
     mutating func observe(_ state: DataState) { if state == .valid { isFreshCopy = false } }

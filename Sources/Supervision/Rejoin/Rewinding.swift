@@ -1,3 +1,5 @@
+import Consensus
+
 extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",
@@ -125,11 +127,13 @@ extension Node {
         return isSourceReachable && freshBeacon?.checkpointTimeline == document?.primary?.timeline
     }
 
+    var rewindSource: Upstream? {
+        view.followsSource ? sourcePrimary.flatMap { document?.upstream(at: $0) } : view.joiningUpstream
+    }
+
     /// Planned from the newest document: the primary may have changed since the data record was written.
     var rewindPlan: RewindPlan? {
-        let primary =
-            view.followsSource ? sourcePrimary.flatMap { document?.upstream(at: $0) } : view.joiningUpstream
-        guard let source = primary, let document, let system = document.systemIdentifier,
+        guard let source = rewindSource, let document, let system = document.systemIdentifier,
             let end = store.data.divergence?.end,
             let divergence = document.divergence(of: end, knowing: store.data.lostBranches ?? [])
         else { return nil }
@@ -140,12 +144,19 @@ extension Node {
             systemIdentifier: system, divergence: divergence)
     }
 
-    mutating func concludeRewind(_ outcome: PostgresOutcome) {
+    mutating func concludeRewind(_ outcome: PostgresOutcome, begun: Instant) {
         rejoin.rewindEnded()
         guard store.data.state == .rewinding else { return }
         switch outcome.result {
-        // After a failure that changed nothing, the data is checked again from the start.
-        case .done, .failed, .promoted, .secured: becomeJoining()
+        case .done, .promoted, .secured: becomeJoining(afterCopySince: begun)
+        // After a failure that changed nothing, the data is checked again from the start. What is known of
+        // its branch still holds.
+        case .failed:
+            rejoin.copied()
+            var record = store.data
+            (record.state, record.divergence) = (.joining, nil)
+            record.unproven = record.unproven.map { _ in .joining }
+            write(record)
         case .impossible(let reason):
             var record = store.data
             record.state = .cloning

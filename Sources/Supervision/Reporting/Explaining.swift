@@ -113,7 +113,11 @@ extension Node {
                         ?? "if this lasts, run `matriarch explain` on \(primary)")
             ]
         }
-        if let blockage = relocationBlockage ?? missingMajority(document) { return [blockage] }
+        if let blockage = duplicateBlockage ?? rollbackBlockage ?? relocationBlockage
+            ?? missingMajority(document)
+        {
+            return [blockage]
+        }
         if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
         if view.isDemoting {
             return [.init(reason: "the cluster is demoted", remedy: Rule.awaitSource.remedy)]

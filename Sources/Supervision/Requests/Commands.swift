@@ -35,7 +35,7 @@ extension Node {
     /// Handles the command here if this node leads, and otherwise forwards it to the leader.
     mutating func ask(_ command: Command, _ request: RequestID) {
         if isLeader { return answer(request, judge(command)) }
-        guard let leader = raft.leader, !raft.isForsaken, isMember(identity) else {
+        guard let leader = raft.leader, !isForsaken, duplicates.original == nil, isMember(identity) else {
             let hint =
                 "the cluster has no leader now: "
                 + (forsakenReason ?? "a failover starts automatically as soon as a majority can be reached; "

@@ -31,7 +31,8 @@ extension Rule {
             var survey = SourceSurvey(
                 hosts: login.hosts.map { document.upstream(at: $0, as: login) },
                 systemIdentifier: document.systemIdentifier)
-            survey.onlyAsks = true
+            (survey.purpose, survey.own) = (.demotion, node.walEnd ?? node.postgres.report?.position)
+            survey.isOwnWriting = node.postgres.state == .primary
             return .order(.surveySource(survey))
         })
 
@@ -81,6 +82,8 @@ struct DemotionRun: Sendable {
     private var isCrowded = false
     /// Since when the committed document has had the demotion.
     private(set) var since: Instant?
+    /// The last plan or refusal of this leader has told the operator that writes are given up.
+    var hasWarnedOfLoss = false
 
     /// Nil when the primary may stop.
     func nextStep(at now: Instant) -> Step? {
@@ -132,6 +135,9 @@ extension Node {
     /// The cluster was demoted, and follows its source.
     var followsAfterDemotion: Bool { view.followsSource && document?.sourceSince != nil }
 
+    /// `cluster demote` has asked this leader for a step that shortens the stop.
+    public var isPreparingDemotion: Bool { leadership?.demotion.due != nil }
+
     fileprivate var dueDemotionStep: DemotionRun.Step? {
         leadership?.demotion.due.flatMap { jobs.checkpoint == nil && isOpen ? $0 : nil }
     }
@@ -162,11 +168,9 @@ extension Node {
         guard server.systemIdentifier == system else {
             return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
         }
-        guard server.isPrimary, let ours = view.lineage, ours.timeline == server.position.timeline,
-            ours.parent == nil || ours.switchLSN == server.forks.last?.lsn
-        else { return nil }
-        return "it writes on this cluster's timeline, so it is this cluster's primary, or a copy that was "
-            + "started without a promotion"
+        guard leadership?.source.last?.isOwnPrimary == true else { return nil }
+        return
+            "it has the newest WAL of this cluster on the same timeline, so it is this cluster's own primary"
     }
 
     /// Why a demoted cluster does not follow yet; nil before the first look.
@@ -179,7 +183,13 @@ extension Node {
 
     /// Called with each committed document. What this member knew of its own primaries ends with them.
     mutating func followDemotion(after former: ClusterDocument?) {
-        guard let former, let document, document.sourceSince != former.sourceSince else { return }
+        guard let former, let document else { return }
+        if document.refusesWrites { partner = PartnerWatch() }
+        if document.sourceReplacements != former.sourceReplacements { doubtOwnHistory() }
+        guard document.sourceSince != former.sourceSince else { return }
+        doubtOwnHistory()
+        // With this proof the leader's data is valid again, even if the source is lost now.
+        if let found = leadership?.source.last?.view.comparison { rejoin.compared(found, by: nil, at: now) }
         (archiving, slots) = (Archiving(), Slots(now: now))
         switchover.forgetFinal()
         let lost = document.branches(lostFrom: former)

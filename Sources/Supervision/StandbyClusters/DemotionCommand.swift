@@ -28,17 +28,23 @@ extension Node {
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain("no primary has been open for \(Node.leastOpenTime.wholeSeconds) s")
         }
-        if let why = objection ?? refusalToStop(for: server) {
+        if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the source \(server.host) could not take over: \(why)")
         }
-        if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, document)) }
+        // The operator has agreed to a plan, and the other site may have been promoted since.
+        let loss = lossOfDemotion(to: server, look.comparison)
+        let isUntold = loss != nil && leadership?.demotion.hasWarnedOfLoss != true
+        leadership?.demotion.hasWarnedOfLoss = loss != nil
+        if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, loss, document)) }
+        if isUntold, let loss { return .refused("\(loss). Nothing was changed: repeat the command to agree") }
         if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
             leadership?.demotion.want(step)
             return .tryAgain(step.rawValue)
         }
         var next = document
         (next.demotion, next.scheduled) = (login, [])
-        record(.clusterDemoted, .notice, "the cluster stops writes for \(server.host) (asked by command)")
+        let told = ["the cluster stops writes for \(server.host) (asked by command)", loss].compactMap { $0 }
+        record(.clusterDemoted, loss == nil ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return .tryAgain("the demotion is being committed")
     }
@@ -88,31 +94,52 @@ extension Node {
     }
 
     /// Why writes would stop for long, or for nothing.
-    private func refusalToStop(for server: SourceView.Server) -> String? {
+    private func refusalToStop(for server: SourceView.Server, _ comparison: WALComparison?) -> String? {
         guard isOpen, !server.isPrimary, let written = postgres.report?.position?.lsn else { return nil }
         guard let replayed = foreignStandby?.replayed else {
             return "no standby of another site streams from \(me): see `matriarch status` there"
         }
         let lag = min(replayed, server.position.lsn).behind(written)
-        guard lag > Node.mostSourceLag else { return nil }
+        guard lag > Node.mostSourceLag else {
+            // The standby that streams from here may be another server than the source.
+            let follows = comparison.map { $0.hasAllOfOwn || $0.hasAllOfTheirs } ?? false
+            return follows
+                ? nil : "it is a standby, and its WAL is not this cluster's: see `matriarch status` there"
+        }
         return "it is \(lag.byteSize) behind, and clients could not write while it catches up: repeat the "
             + "command when that is less than \(Node.mostSourceLag.byteSize)"
     }
 
-    private func plan(_ server: SourceView.Server, _ look: SourceView, _ document: ClusterDocument)
+    /// The warning that acknowledged writes are given up, or may be. Nil only if a standby gets the rest of
+    /// the WAL in the shutdown, or the content proves that the source has all of it.
+    private func lossOfDemotion(to server: SourceView.Server, _ comparison: WALComparison?) -> String? {
+        if isOpen, !server.isPrimary { return nil }
+        // Only the last primary knows where the cluster's WAL ends, and only while no primary can open.
+        let isEndKnown =
+            isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
+        if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
+        let fate =
+            "they are given up, and each member keeps at most \(Divergence.keptBytes.byteSize) of "
+            + "that WAL in <data_directory>.diverged"
+        let source = server.isPrimary ? "the source takes writes already, and" : "the source"
+        if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
+            let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
+            return "\(source) lacks the writes made here since \(fork) (\(amount) of WAL): \(fate)"
+        }
+        if comparison?.isDifferent == true { return "\(source) lacks writes that were made here: \(fate)" }
+        let doubt =
+            isEndKnown || isOpen
+            ? "the WAL to compare both sites is gone" : "the end of the WAL here is not known"
+        return "\(source) may lack writes that were made here (\(doubt)): if so, \(fate)"
+    }
+
+    private func plan(
+        _ server: SourceView.Server, _ look: SourceView, _ loss: String?, _ document: ClusterDocument
+    )
         -> [AnswerLine]
     {
         var warnings = look.doubts.map { "a host of the source does not answer (\($0))" }
-        let next = document.following(server, by: me, in: raft.term)
-        if server.isPrimary, let end = ownReport().position,
-            let fork = next.divergence(of: end, knowing: next.branches(lostFrom: document))?.fork
-        {
-            warnings.append(
-                "the source takes writes already, and lacks those here since \(fork) "
-                    + "(\(fork.lsn.behind(end.lsn).byteSize) of WAL): they are given up, and each member "
-                    + "keeps at most \(Divergence.keptBytes.byteSize) of that WAL in "
-                    + "<data_directory>.diverged")
-        }
+        if let loss { warnings.append(loss) }
         if let names = slots.own?.logical.map(\.name), !names.isEmpty {
             let list = SlotList.abridged(names).joined(separator: ", ")
             warnings.append("the logical slots \(list) are dropped, and the source does not get them")
@@ -140,7 +167,11 @@ extension Node {
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if dryRun {
             let change = login == known ? "" : ", and takes this login without trying it"
-            return CommandAnswer(verdict: .accepted, lines: ["the cluster is demoted already\(change)"])
+            let risk =
+                "the new hosts are not compared with this cluster: any writes that they lack are given up"
+            let isOtherSite = !login.hosts.contains(where: known.hosts.contains) && document.demotion != nil
+            let line = AnswerLine.plain("the cluster is demoted already\(change)")
+            return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])
         }
         guard raft.canPropose else { return .tryAgain("a change of the cluster is being committed") }
         guard login == known else {
@@ -189,7 +220,8 @@ extension Node {
         let lines = warnings.map(AnswerLine.warning) + [.plain("the demotion is undone, and a primary opens")]
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
-        next.demotion = nil
+        (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())
+        next.maximumTimeline += settings.timelineGap
         record(.clusterPromoted, .warning, "the demotion is undone (asked by command)")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)

@@ -31,6 +31,16 @@ extension Rule {
         applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextHead != nil },
         action: { .release(to: $0.nextHead, "Postgres on \($0.me) has failed") })
 
+    static let dropReinit = Rule(
+        name: "drop-reinit",
+        why: "A source with another system identifier can't be cloned by `matriarch reinit`.",
+        applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
+        action: { node in
+            var record = node.store.data
+            record.copiesBegun = node.myRecord?.copiesAsked
+            return .write(record)
+        })
+
     static let configureHead = Rule(
         name: "configure-head",
         why: "The leader of a standby cluster serves the others while the source is away.",
@@ -137,7 +147,8 @@ extension Node {
     /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
     private func newestHistory(in look: SourceView) -> SourceView.Server? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
-            store.data.state == .valid, !holdsOtherSystem, leadership?.source.last?.isOfLostBranch == false,
+            store.data.state == .valid, rejoin.isSinceHistoryChange(leadership?.source.last?.began ?? now),
+            !holdsOtherSystem, leadership?.source.last?.isOfLostBranch == false,
             let system = document?.systemIdentifier, let host = document?.source?.login.hosts.first
         else { return look.server }
         var server = SourceView.Server(host: host, systemIdentifier: system, position: own, isPrimary: false)
@@ -149,7 +160,7 @@ extension Node {
     private func objection(to server: SourceView.Server) -> String? {
         guard let document, document.systemIdentifier != nil, let timeline = document.primary?.timeline
         else { return nil }
-        if let other = otherSystem(at: server) { return other }
+        if let other = otherSystem(at: server) ?? (isCloneAsked ? nil : sourceMismatch) { return other }
         if server.position.timeline < timeline {
             return "it is on timeline \(server.position.timeline), and was on \(timeline) before"
         }
@@ -171,6 +182,9 @@ extension Node {
             + "cluster's "
             + "WAL. `matriarch reinit \(me)` gives those up and clones the source again"
     }
+
+    /// Whether the source has given up WAL that this cluster has, or has other WAL in its place.
+    var hasLeftSourceHistory: Bool { leadership?.source.last?.view.server.flatMap(objection(to:)) != nil }
 
     /// Why the cluster does not follow the source, or should not be promoted.
     private var sourceFailure: String? {
@@ -195,6 +209,7 @@ extension Node {
             isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
         )
         status.failure = (view.isDemoting ? demotionFailure : sourceFailure)?.bounded
+        if otherSystemAtSource != nil { status.hasOtherSystem = true }
         return status
     }
 
@@ -203,7 +218,7 @@ extension Node {
         sourceStatus?.failure.map { "the source can't be followed: \($0)" }
     }
 
-    mutating func concludeSurvey(_ outcome: PostgresOutcome, begun: Instant) {
+    mutating func concludeSurvey(_ plan: SourceSurvey, _ outcome: PostgresOutcome, begun: Instant) {
         guard isLeader,
             var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })
         else { return }
@@ -214,6 +229,7 @@ extension Node {
         }
         var look = SourceWatch.Look(view: found, began: begun, ended: now, lagBytes: lag)
         look.isOfLostBranch = found.own.map(isOnLostBranch) ?? false
+        look.isOwnPrimary = found.isOwnPrimary(askedBy: plan)
         leadership?.source.looked(look, for: system)
         guard view.followsSource else { return }
         if outcome.result == .done { leadership?.source.proof.take(found, of: system, at: now) }

@@ -5,7 +5,7 @@ import Consensus
 
 extension Node {
     /// A member that is away may have followed the source to timelines that the leader has never seen. A
-    /// forced promotion leaves this many numbers out.
+    /// forced promotion leaves at least this many numbers out.
     private static let unseenTimelines: Timeline = 10
 
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
@@ -51,8 +51,9 @@ extension Node {
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
         next.source?.end = end
-        (next.formerSource, next.formerSourceRole) = (knownSourceHosts(), source.login.role)
-        if !losses.isEmpty { next.maximumTimeline += Node.unseenTimelines }
+        (next.formerSource, next.formerSourceRole) = (hostsToExempt(), source.login.role)
+        next.partner = source.login
+        next.maximumTimeline += max(settings.timelineGap, losses.isEmpty ? 0 : Node.unseenTimelines)
         next.durability.current = Durability.SyncSet([me])
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum
@@ -99,6 +100,7 @@ extension Node {
         if look.server?.isPrimary != true {
             losses += look.doubts.map { "the source may still take writes (\($0))" }
         }
+        if sourceMismatch != nil { losses.append("the source's WAL differs from this cluster's") }
         return losses + [look.mismatch].compactMap(\.self)
     }
 

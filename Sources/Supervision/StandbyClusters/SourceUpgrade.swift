@@ -14,6 +14,17 @@ extension Node {
             + "`matriarch upgrade --to \(major)` clones it again"
     }
 
+    var otherSystemAtSource: String? { leadership?.source.last?.view.server.flatMap(otherSystem) }
+
+    /// Why `reinit` can't clone the source for this leader of a standby cluster.
+    var refusalToCloneSource: CommandAnswer? {
+        guard let look = leadership?.source.last?.view else {
+            return .tryAgain("the source has not answered yet")
+        }
+        guard look.server != nil else { return .refused("the source can't be cloned: \(look.silence)") }
+        return otherSystemAtSource.map { .refused("the source does not have this cluster's data: \($0)") }
+    }
+
     mutating func judgeFollowingUpgrade(
         to programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
     )

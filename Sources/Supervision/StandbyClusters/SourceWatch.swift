@@ -9,6 +9,8 @@ struct SourceWatch: Sendable {
         let lagBytes: UInt64?
         /// `view.own` is not part of the source's history, whatever has become of the local data since.
         var isOfLostBranch = false
+        /// The server is this cluster's own primary under another name.
+        var isOwnPrimary = false
     }
 
     /// The time between two looks while the leader streams from a primary, and otherwise.

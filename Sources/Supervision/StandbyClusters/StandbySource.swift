@@ -85,14 +85,26 @@ extension ClusterDocument {
 
 /// One look at the source.
 public struct SourceSurvey: Hashable, Codable, Sendable {
+    public enum Purpose: Hashable, Codable, Sendable {
+        /// The leader of a standby cluster also maintains its slot, and watches the primary's port.
+        case following
+        /// The cluster is to be demoted, or is demoted and does not follow yet.
+        case demotion
+        /// A promoted cluster asks only whether its partner has a primary.
+        case partner
+    }
+
+    public var purpose = Purpose.following
     /// Each of its hosts.
     public var hosts: [Upstream]
     /// Nil before the first look has found it.
     public var systemIdentifier: UInt64?
     /// As the last look has found them.
     public var hostsWithoutSlot: [SourceLogin.Host] = []
-    /// The cluster does not follow yet, so it makes no slot and watches no port.
-    public var onlyAsks = false
+    /// When set, the local WAL up to this position is compared with the WAL of the server that is found.
+    public var own: Position?
+    /// The local Postgres runs as the primary, so `own` is not the end of its WAL.
+    var isOwnWriting = false
 }
 
 /// What a `SourceSurvey` has found.
@@ -151,6 +163,16 @@ public struct SourceView: Hashable, Codable, Sendable {
     /// The time in that record, by the source's clock.
     public var shutdownTime: String?
 
+    /// Nil unless the survey has asked for it, and the server has this cluster's system identifier.
+    public var comparison: WALComparison?
+
+    /// Whether the server is the primary that asked, reached under another name. Both write, so only the
+    /// same server has the same content at the end of a timeline.
+    func isOwnPrimary(askedBy plan: SourceSurvey) -> Bool {
+        guard plan.isOwnWriting, server?.isPrimary == true, let comparison else { return false }
+        return comparison.hasAllOfOwn && comparison.own.timeline == comparison.theirs.timeline
+    }
+
     /// Why there is no `server`.
     var silence: String { doubts.isEmpty ? "Postgres does not run there" : doubts.joined(separator: "; ") }
 
@@ -166,9 +188,12 @@ public struct SourceStatus: Hashable, Codable, Sendable {
     /// How much WAL of the source the leader had not replayed at its last look.
     public var lagBytes: UInt64?
     public var failure: String?
+    /// Set while the source has another system identifier, so that it can be neither followed nor cloned.
+    public var hasOtherSystem: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case address, slot, streaming, failure
+        case hasOtherSystem = "other_system"
         case lagBytes = "lag_bytes"
     }
 }

@@ -19,18 +19,9 @@ extension Rule {
 
     static let recordFormerSource = Rule(
         name: "record-former-source",
-        why: "A cluster that release 0.4 promoted must tell its old standby_source from a new one.",
-        applies: { node in
-            guard node.isLeader, let document = node.document, document.lacksFormerSource else {
-                return false
-            }
-            return node.isOpen && node.raft.canPropose && node.namedSources.allSatisfy { $0 != nil }
-        },
-        action: { node in
-            guard var document = node.document else { return .wait(nil) }
-            document.formerSource = node.knownSourceHosts()
-            return .propose(document, "the hosts of the former source are recorded")
-        })
+        why: "A promoted cluster must tell the standby_source of before its promotion from a new one.",
+        applies: { $0.isLeader && $0.nextFormerSource != nil && $0.isOpen && $0.raft.canPropose },
+        action: { node in node.nextFormerSource.map { .propose($0.document, $0.text) } ?? .wait(nil) })
 }
 
 extension ClusterDocument {
@@ -58,15 +49,40 @@ extension Node {
         }
     }
 
-    /// The hosts that the document or a member names as the source, sorted.
-    func knownSourceHosts() -> [SourceLogin.Host] {
-        let hosts = namedSources.flatMap { $0 ?? [] } + (document?.source?.login.hosts ?? [])
+    /// The hosts that may stay in `standby_source` after a promotion, sorted.
+    ///
+    /// The hosts that only `cluster demote` has named are not among them: an operator who adds those to the
+    /// setting later wants the cluster to stay closed.
+    func hostsToExempt() -> [SourceLogin.Host] {
+        let created = document?.sourceSince == nil ? document?.source?.login.hosts : nil
+        let hosts = namedSources.flatMap { $0 ?? [] } + (created ?? []) + (document?.formerSource ?? [])
         return Set(hosts).sorted { $0.description < $1.description }
+    }
+
+    /// An exemption ends once no member names the host any more.
+    fileprivate var nextFormerSource: (document: ClusterDocument, text: String)? {
+        guard var document, document.source == nil else { return nil }
+        if isPartnerGone {
+            document.partner = nil
+            return (document, "the other site has not answered for a week, and is no longer asked")
+        }
+        if document.lacksFormerSource {
+            guard namedSources.allSatisfy({ $0 != nil }) else { return nil }
+            document.formerSource = hostsToExempt()
+            return (document, "the hosts of the former source are recorded")
+        }
+        guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),
+            document.members.allSatisfy({ $0.kind != .data || $0.id == me || report(of: $0.id) != nil })
+        else { return nil }
+        let kept = exempt.filter(namedSources.flatMap { $0 ?? [] }.contains)
+        guard kept != exempt else { return nil }
+        document.formerSource = kept
+        return (document, "no member has the former source in standby_source any more")
     }
 
     var namesUnfollowedSource: Bool {
         guard let hosts = settings.source?.hosts, !view.isWitness else { return false }
-        return document?.isUnfollowed(hosts) == true
+        return document?.isUnfollowed(hosts) == true || partner.successor != nil && checksForSuccessor
     }
 
     /// Why no member may become primary; nil unless a reachable member names an unfollowed source.
@@ -76,6 +92,10 @@ extension Node {
             return isReachable(heard.member) && document?.isUnfollowed(hosts) == true
         }
         guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
+        if member == me, let successor = partner.successor {
+            return "\(successor) in standby_source was promoted and accepts writes: no primary opens here, "
+                + "since both sites would take writes"
+        }
         return "standby_source is set on \(member), but the cluster is not demoted: no primary opens here, "
             + "since both sites would take writes"
     }

@@ -19,6 +19,7 @@ extension Node {
         state.sequence = rollback.isRolledBack ? store.ledger.began : store.ledger.sequence
         state.witnesses = rollback.seen
         (state.origin, state.binding) = (store.origin, storedBinding)
+        state.duplicateOf = duplicates.original
         return state
     }
 

@@ -5,7 +5,8 @@ import Consensus
 struct RollbackDetector: Sendable {
     /// Sorted by member. It is saved along with whatever else is written to the state file.
     private(set) var seen: [SeenSequence]
-    /// Set once a peer has found that this node runs with an older state than it once had. It stays set.
+    /// Set once a peer has found that this node runs with an older state than it once had. It stays set
+    /// until a quorum is forced.
     private(set) var verdict: RollbackVerdict?
 
     init(seen: [SeenSequence]) { self.seen = seen }
@@ -26,6 +27,9 @@ struct RollbackDetector: Sendable {
         seen.append(sequence)
         seen.sort { $0.member < $1.member }
     }
+
+    /// No vote or promise of an earlier generation counts, so it does not matter who has forgotten one.
+    mutating func generationChanged() { (seen, verdict) = ([], nil) }
 
     /// A later verdict updates only whether the cluster has a leader.
     mutating func accept(_ new: RollbackVerdict) {

@@ -9,6 +9,8 @@ struct ChangeCommand: Subcommand {
     var timeout = Duration.seconds(60)
     /// Prints the accepted change in place of the agent's answer.
     var show: ((CommandAnswer) -> Void)?
+    /// Reads from a status why the accepted change can't be made after all.
+    var failure: (StatusReport) -> String? = { _ in nil }
 
     /// - Parameters:
     ///   - isDone: whether a status shows that the change is made.
@@ -24,6 +26,7 @@ struct ChangeCommand: Subcommand {
         return follow(closing) { report in
             // The agent here may be a heartbeat behind the leader.
             guard let version = wanted, let told = report.document, told >= version else { return nil }
+            if let why = failure(report) { return fail(.refused, why) }
             guard isRepeatable, told.term > version.term else { return isDone(report) ? .done : nil }
             let (code, again) = conversation.askForChange(conversation.agentArguments, willRetry: true)
             // `askForChange` has printed the reason.

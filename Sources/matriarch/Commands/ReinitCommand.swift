@@ -10,7 +10,14 @@ struct ReinitCommand: Subcommand {
     func run() -> ExitCode {
         let name = invocation[.node] ?? ""
         var hasBegun = false
-        let change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
+        var change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
+        // The leader of a standby cluster may learn of the source's upgrade only after it has accepted.
+        change.failure = { report in
+            guard report.leader == name, let source = report.source, source.hasOtherSystem == true else {
+                return nil
+            }
+            return "\(name) can't clone the source: \(source.failure ?? "it has another system identifier")"
+        }
         return change.run(closing: "\(name) is cloned and streaming again") { report in
             guard let line = report.members.first(where: { $0.name == name }) else { return false }
             if [.cloning, .joining].contains(line.state) { hasBegun = true }

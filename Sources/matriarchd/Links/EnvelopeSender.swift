@@ -59,3 +59,10 @@ extension Supervision.PeerAddress {
             port: UInt16(clamping: port), isGroup: isGroup)
     }
 }
+
+extension Endpoint {
+    /// The endpoint as the node takes it.
+    var peerAddress: Supervision.PeerAddress {
+        Supervision.PeerAddress(member: nil, host: host, port: Int(port))
+    }
+}

@@ -359,18 +359,29 @@ extension Agent: PeerNetworkDelegate {
             return tellMisunderstood(peer, error)
         }
         let sender = Sender(member: MemberID(peer.name), instance: peer.instance, nonce: peer.nonce)
-        var channel: Channel?
-        if case .incoming(let connection) = via { channel = connection.number }
+        var (channel, origin) = (Channel?.none, LinkOrigin(declared: peer.advertised?.peerAddress))
+        if case .incoming(let connection) = via {
+            (channel, origin.host) = (connection.number, network.host(of: connection))
+        }
+        origin.links = network.links(toInstanceOf: peer).map { ($0.endpoint.peerAddress, $0.nonce) }
         // A later revocation must hit the key that the peer presented, not the one that it claims.
         if case .join(var request) = envelope.body, let shown = peer.keyFingerprint {
             request.member.keyFingerprint = shown
             envelope.body = .join(request)
         }
         switch envelope.body {
+        case .question where !local.node.isMemberItself(sender, origin): break
+        case .reply where !local.node.isMemberItself(sender, origin): break
         case .question(let id, let text): helpers.peers.answer(id, text, from: sender, on: channel)
         case .reply(let id, let text): helpers.peers.take(id, text, from: sender)
-        default: feed(.received(envelope, from: sender, channel: channel))
+        default: feed(.received(envelope, from: sender, channel: channel, origin: origin))
         }
+    }
+
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {
+        var dialled: Supervision.PeerAddress?
+        if case .outgoing(let endpoint) = via { dialled = endpoint.peerAddress }
+        feed(.metNamesake(nonce, LinkOrigin(declared: advertised?.peerAddress, host: host), dialled: dialled))
     }
 
     func connected(_ peer: PeerIdentity, via: Via) {

@@ -20,6 +20,7 @@ extension Configuration {
         (settings.leastLease, settings.replayDelay) = (leastLease, replayDelay)
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         settings.freshKey = SecureRandom.key()
+        settings.timelineGap += Timeline(SecureRandom.seed() % 32)
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings.initial) }
         // Data that moves in runs with the settings that it had.
         if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.initial.tuning = false }

@@ -19,7 +19,8 @@ struct FreezeChecker: Checker {
             answered[machine.id] = max(answered[machine.id] ?? 0, answer.term)
             return judge(position, answer, machine, world)
         case .flushed(let machine, let source):
-            guard source.world === world, source.postgres.isWritable, let term = answered[machine.id], let epoch = armed[source.id],
+            guard source.world === world, source.postgres.isWritable, let term = answered[machine.id],
+                let epoch = armed[source.id],
                 epoch < term
             else { return nil }
             return "\(machine.id) acknowledges WAL of \(source.id), primary of term \(epoch), "

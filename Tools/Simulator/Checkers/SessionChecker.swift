@@ -12,7 +12,9 @@ struct SessionChecker: Checker {
         switch seen {
         case .ordered(let machine, .clients(let step)):
             if case .drain = step { moves[machine.index]?.isDrained = true }
-            guard step == .endIdle, world.newestCommitted?.document.keepsSessions == true else { return nil }
+            guard step == .endIdle, world.newestCommitted?.document.keepsSessions == true,
+                machine.agent.node?.isPreparingDemotion != true
+            else { return nil }
             return "\(machine.id) ends idle sessions that are kept"
         case .orderedProxies(let machine, let order): return judge(order, of: machine)
         default: return nil

@@ -38,7 +38,9 @@ final class SiteChecker: Checker {
         else { return nil }
         switch seen {
         case .acknowledged(let machine, let log):
-            if self[world].mustStayClosed { return "\(machine.id) acknowledges a write despite standby_source" }
+            if self[world].mustStayClosed {
+                return "\(machine.id) acknowledges a write despite standby_source"
+            }
             // In mode `off` a primary that was replaced may acknowledge what nobody promised to keep.
             if document.primary?.member == machine.id || document.durability.isQuorum { owe(log, at: world) }
             return nil
@@ -67,7 +69,9 @@ final class SiteChecker: Checker {
             for owed in self[other].logs where world.wal.contains(owed, in: log) { owe(owed, at: world) }
         }
         guard let lost = missing(of: world, in: [log]) else { return nil }
-        if document.durability.isQuorum { return "\(machine.id) is promoted without the writes up to \(lost)" }
+        if document.durability.isQuorum {
+            return "\(machine.id) is promoted without the writes up to \(lost)"
+        }
         for owed in self[world].logs where !world.wal.contains(owed, in: log) {
             self[world].owed[owed.branch] = nil
         }
@@ -76,7 +80,9 @@ final class SiteChecker: Checker {
 
     private func committed(_ document: ClusterDocument, by machine: Machine, beside other: World) -> String? {
         let (world, before) = (machine.world, self[machine.world])
-        (self[world].isFollowing, self[world].isLeaving) = (document.followsSource, document.source?.end != nil)
+        (self[world].isFollowing, self[world].isLeaving) = (
+            document.followsSource, document.source?.end != nil
+        )
         if document.refusesWrites { self[world].mustStayClosed = false }
         if self[world].isLeaving, !before.isLeaving, !before.isForced,
             let lost = missing(of: other, in: world.machines.compactMap { $0.postgres.directory?.log })
@@ -84,9 +90,13 @@ final class SiteChecker: Checker {
             return "the site is promoted without the writes up to \(lost), and no command has warned of it"
         }
         guard document.followsSource, !before.isFollowing else { return nil }
-        let kept = other.machines.compactMap { $0.postgres.directory?.log } + [self[other].promotedWith].compactMap(\.self)
+        let kept =
+            other.machines.compactMap { $0.postgres.directory?.log }
+            + [self[other].promotedWith].compactMap(\.self)
         let lost = before.isLossAnnounced ? nil : missing(of: world, in: kept)
         (self[world].owed, self[world].isLossAnnounced, self[world].isForced) = ([:], false, false)
-        return lost.map { "the demoted site gives up the writes up to \($0), and no command has warned of it" }
+        return lost.map {
+            "the demoted site gives up the writes up to \($0), and no command has warned of it"
+        }
     }
 }

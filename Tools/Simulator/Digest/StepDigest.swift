@@ -103,6 +103,7 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         case .requested: 13
         case .readinessReported: 14
         case .proxiesAnswered: 15
+        case .metNamesake: 16
         }
     }
 }

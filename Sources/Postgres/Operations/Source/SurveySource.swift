@@ -1,6 +1,7 @@
 internal import Glibc
 internal import Platform
 internal import Supervision
+internal import Synchronization
 
 /// Looks at the source of a standby cluster by the replication protocol (docs/internals/standby-clusters.md).
 struct SurveySource {
@@ -13,18 +14,18 @@ struct SurveySource {
     private var deadline: Deadline { Deadline.after(Self.timeout) }
 
     func run() throws -> SourceView {
-        let watch = plan.onlyAsks ? nil : try SourcePortWatch.renewed(for: plan, instance)
+        let follows = plan.purpose == .following
+        let watch = follows ? try SourcePortWatch.renewed(for: plan, instance) : nil
         var view = SourceView()
-        let local =
-            plan.onlyAsks ? nil : context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil }
+        let local = follows ? context.statusQuery.look().flatMap { $0.state == .standby ? $0 : nil } : nil
         view.own = local?.position
         view.ownForks =
             view.own.flatMap { context.wal.history($0.timeline)?.forks(leadingTo: $0.timeline) } ?? []
         view.hostsWithoutSlot = plan.hostsWithoutSlot
-        let answers = askHosts(&view)
+        let answers = askHosts(plan.purpose == .partner ? try primaries(&view) : plan.hosts, &view)
         let best = answers.last
         let primary = best.flatMap { $0.server.isPrimary ? $0.server.host : nil }
-        if primary == nil, !plan.onlyAsks, let found = try shutdown() {
+        if primary == nil, follows, let found = try shutdown() {
             (view.shutdown, view.shutdownTime) = (found.end, found.time)
         }
         if let watch { view.port = watch.report(primary: primary) }
@@ -34,7 +35,8 @@ struct SurveySource {
         }
         guard let (upstream, session, server) = best else { return view }
         view.server = server
-        view.server?.forks = try forks(of: server.position.timeline, session)
+        let history = try session.timelineHistory(of: server.position.timeline)
+        view.server?.forks = history.forks(leadingTo: server.position.timeline)
         let ours = try DataDirectory.binaryVersion(instance)
         if let own = Int(ours), own < session.version.major {
             view.server?.upgrade = own...session.version.major
@@ -47,7 +49,14 @@ struct SurveySource {
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
-        guard let system = plan.systemIdentifier, !plan.onlyAsks else { return view }
+        // Only a partner on the same timeline can be this cluster's own primary.
+        if let own = plan.own, plan.purpose != .partner || own.timeline == server.position.timeline {
+            do {
+                view.comparison = try CompareWAL(own: own, context: context).run(
+                    with: (upstream, session, server), history: history)
+            } catch { view.failure = "its WAL can't be compared with this cluster's: \(error)" }
+        }
+        guard let system = plan.systemIdentifier, follows else { return view }
         let others = answers.dropLast().filter {
             $0.server.systemIdentifier == system && !$0.server.isPrimary
         }
@@ -78,13 +87,40 @@ struct SurveySource {
         }
     }
 
+    /// Finds the hosts that run a primary, and a standby if there is none. All are asked at once, because
+    /// a start of the cluster waits for the answer, and the machines of a lost site do not answer.
+    private func primaries(_ view: inout SourceView) throws -> [Upstream] {
+        let found = Mutex<[(upstream: Upstream, answer: Result<Bool, PostgresError>)]>([])
+        var threads: [Thread] = []
+        do {
+            defer { for thread in threads { thread.join() } }
+            for upstream in plan.hosts {
+                threads.append(
+                    try Thread.start(name: "ask-partner") { [instance] in
+                        do throws(PostgresError) {
+                            guard let server = try Self.askIfListening(upstream, from: instance)?.server
+                            else { return }
+                            found.withLock { $0.append((upstream, .success(server.isPrimary))) }
+                        } catch { found.withLock { $0.append((upstream, .failure(error))) } }
+                    })
+            }
+        }
+        var (writing, others) = ([Upstream](), [Upstream]())
+        for (upstream, answer) in found.withLock({ $0 }) {
+            do { try answer.get() ? writing.append(upstream) : others.append(upstream) } catch {
+                view.doubts.append("\(error)")
+            }
+        }
+        return writing.isEmpty ? Array(others.prefix(1)) : writing
+    }
+
     /// The best comes last: of two primaries the one on the later timeline, and any of this system before
     /// another.
-    private func askHosts(_ view: inout SourceView) -> [Answer] {
+    private func askHosts(_ hosts: [Upstream], _ view: inout SourceView) -> [Answer] {
         var answers: [Answer] = []
-        for upstream in plan.hosts {
+        for upstream in hosts {
             do {
-                if let answer = try askIfListening(upstream) { answers.append(answer) }
+                if let answer = try Self.askIfListening(upstream, from: instance) { answers.append(answer) }
             } catch {
                 view.doubts.append("\(error)")
                 if error.state != .cannotConnectNow { view.blindness = view.blindness ?? "\(error)" }
@@ -103,7 +139,9 @@ struct SurveySource {
     }
 
     /// A server that stops breaks connections off, which says nothing yet. So it is asked again.
-    private func askIfListening(_ upstream: Upstream, tries: Int = 3) throws(PostgresError) -> Answer? {
+    private static func askIfListening(_ upstream: Upstream, from instance: PostgresInstance, tries: Int = 3)
+        throws(PostgresError) -> Answer?
+    {
         let isQuickUntil = Deadline.after(.seconds(1))
         do { return try Self.ask(upstream, from: instance) } catch {
             // A refused connection proves that no Postgres listens there.
@@ -111,7 +149,7 @@ struct SurveySource {
             let isBrokenOff = [.unreachable, .lost, .server(SQLState("57P01"))].contains(error.kind)
             guard isBrokenOff, tries > 1 else { throw error }
             Deadline.pause(.milliseconds(20))
-            return try askIfListening(upstream, tries: isQuickUntil.isPast ? 1 : tries - 1)
+            return try askIfListening(upstream, from: instance, tries: isQuickUntil.isPast ? 1 : tries - 1)
         }
     }
 
@@ -130,18 +168,6 @@ struct SurveySource {
             host: .init(address: upstream.address, port: upstream.port), systemIdentifier: system,
             position: Position(timeline: timeline, lsn: lsn), isPrimary: !session.isInRecovery)
         return (upstream, session, server)
-    }
-
-    private func forks(of timeline: Timeline, _ session: Connection) throws -> [TimelineFork] {
-        guard timeline > 1 else { return [] }
-        do {
-            let text = try session.command("TIMELINE_HISTORY \(timeline)", until: deadline).first?.last
-            return TimelineHistory(parsing: text.flatMap(\.self) ?? "").forks(leadingTo: timeline)
-        } catch {
-            // A server that was restored from a backup may lack the file.
-            guard error.state?.code == "58P01" else { throw error }
-            return []
-        }
     }
 
     /// The end of the local WAL, if a shutdown checkpoint ends there.

@@ -102,9 +102,7 @@ struct Follow {
     private func goesOn(after end: Position, in context: OperationContext) -> Bool {
         do {
             let session = try upstream.replicationSession(from: context.instance, until: context.deadline)
-            let row = try session.command("TIMELINE_HISTORY \(upstream.timeline)", until: context.deadline)
-                .first
-            let history = TimelineHistory(parsing: row?.last.flatMap { $0 } ?? "")
+            let history = try session.timelineHistory(of: upstream.timeline, until: context.deadline)
             return history.branches.contains { $0.timeline == end.timeline && $0.left > end.lsn }
         } catch {
             Log.info("the upstream's timeline history can't be read", [("error", "\(error)")])

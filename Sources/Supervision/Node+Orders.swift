@@ -1,0 +1,103 @@
+import Consensus
+
+/// Which parts of the node are told when an order to Postgres starts and ends.
+extension Node {
+    mutating func start(_ order: PostgresOrder) {
+        switch order {
+        case .startStandby(let configuration):
+            slots.startingAsStandby()
+            postgres.startedStandby(for: configuration.timeline)
+        case .startPrimary:
+            leadership?.primary.starting()
+            slots.becomingPrimary()
+            archiving.becomingPrimary()
+        case .promote:
+            slots.becomingPrimary()
+            archiving.becomingPrimary()
+        case .clients: sessionMove?.began(at: now)
+        case .stop:
+            if restOfDrain != nil { switchover.stopBegan(at: now) }
+            if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
+            if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
+            if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
+        // What is in force is known again only when the order has succeeded.
+        case .configure: postgres.forgetConfiguration()
+        case .tendSlots(let care): beginSlotRound(care)
+        case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
+        case .initialize, .freeze, .follow, .clone, .rewind, .fetchSlots, .checkpoint, .archive, .makeRoom,
+            .upgrade, .surveySource, .compareWAL:
+            break
+        }
+        // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
+        if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
+        emit(jobs.start(order, at: now))
+        recordStart(of: order)
+    }
+
+    mutating func orderFinished(_ id: JobID, _ outcome: PostgresOutcome) {
+        postgresReported(outcome.report)
+        let isUnwanted = isArchiveRoundOvertaken(id) || jobs.isCancelledCheckpoint(id)
+        let error = isUnwanted ? nil : outcome.result.failure
+        let succeeded = outcome.result == .done
+        guard let job = jobs.finished(id, error: error, at: now) else { return }
+        let level: EventRecord.Level = job.ranBesideStop ? .info : .warning
+        if let error { record(.failed, level, "\(job.order.kind.activity) failed on \(me): \(error)") }
+        switch job.order {
+        case .promote(let plan): concludePromotion(plan, outcome)
+        case .follow(let upstream):
+            if succeeded {
+                postgres.nowFollows(upstream)
+                forgetLostBranches()
+                rejoin.forgetComparison()
+            } else {
+                leadership?.promotion.pullFailed()
+            }
+        case .freeze: postgres.frozen()
+        case .startStandby, .startPrimary:
+            postgres.started(at: now)
+            if succeeded { jobs.postgresStarted() }
+            if case .impossible(let reason) = outcome.result { noteStray(reason) }
+        case .configure(let configuration):
+            postgres.configured(configuration, outcome)
+            if succeeded { readiness.postgresConfigured(at: now) }
+            alarms.hurry()
+        case .checkpoint(let successor, _): concludeCheckpoint(job, forSuccessor: successor != nil, outcome)
+        case .clients(let step):
+            if step == .endIdle { leadership?.demotion.ended(.endIdle, at: now) }
+            if !isUnwanted { changeSessionMove { $0.finished(step, slots: outcome.freeSlots) } }
+        case .clone(let plan): concludeClone(plan, outcome, begun: job.since)
+        case .rewind: concludeRewind(outcome, begun: job.since)
+        case .compareWAL(let plan): concludeComparison(plan, outcome, begun: job.since)
+        case .stop: stopFinished(outcome)
+        case .tendSlots:
+            slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
+            if outcome.hasLostHold { recordLostHold() }
+        case .archive: concludeArchiveRound(outcome)
+        case .fetchSlots(let plan): slots.fetchEnded(plan, succeeded: succeeded, at: now)
+        case .makeRoom(let plan) where plan.source != nil:
+            space.full.answered(fits: outcome.fitsClone == true, at: now)
+        case .makeRoom(let plan):
+            space.roundEnded(plan, finding: outcome.diskSurvey, begun: job.since, at: now)
+        case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
+        case .surveySource(let plan) where plan.purpose == .partner: concludeQuestionToPartner(plan, outcome)
+        case .surveySource(let plan): concludeSurvey(plan, outcome, begun: job.since)
+        case .initialize, .fetchWAL: break
+        }
+    }
+
+    private mutating func stopFinished(_ outcome: PostgresOutcome) {
+        switchover.drained(in: outcome.drainTime)
+        slots.postgresStopped(leaving: outcome.slots, term: raft.term)
+        guard outcome.result == .done else {
+            if switchover.isRunning {
+                record(.stopBounded, .warning, "Postgres did not stop in time and was killed")
+            }
+            return
+        }
+        // The order ends with the guard's proof of death, which may come before the guard's own report.
+        guard var report = fence.report, report.isPostgresAlive else { return }
+        report.isPostgresAlive = false
+        guardReported(report)
+        postgresReported(outcome.report)
+    }
+}

@@ -1,0 +1,137 @@
+import Consensus
+
+// Data that may come from another history is compared with the upstream's WAL before it streams, is rewound
+// or counts as valid. Otherwise a member would append one history's WAL to the other's data
+// (protocol: Comparing histories).
+
+extension Rule {
+    static let acceptProven = Rule(
+        name: "accept-proven",
+        why:
+            "The upstream has this member's WAL byte for byte, so the data is part of the cluster's history.",
+        applies: { $0.store.data.unproven != nil && $0.isProvenPartOfHistory },
+        action: { node in
+            var record = node.store.data
+            (record.state, record.unproven, record.lostBranches) = (record.unproven ?? .joining, nil, nil)
+            return .write(record)
+        })
+
+    static let compareWAL = Rule(
+        name: "compare-wal",
+        why: "Equal timeline numbers and LSNs do not prove that two servers have the same WAL.",
+        applies: { $0.comparisonPlan != nil && $0.currentComparison == nil && $0.mayTry(.compareWAL) },
+        action: { node in node.comparisonPlan.map { .order(.compareWAL($0)) } ?? .wait(nil) })
+
+    static let otherHistory = Rule(
+        name: "other-history",
+        why:
+            "This member's WAL is not the upstream's, whatever its timeline's number, so it is cloned again.",
+        applies: { $0.historyMismatch != nil },
+        action: { node in
+            var record = node.cloningRecord
+            if let found = node.currentComparison, found.isDifferent || record.divergence == nil {
+                record.divergence = found.shared.map { Divergence(fork: $0, end: found.own) }
+                // The clone then keeps the whole of the newest timeline, or else the old data directory.
+                if found.shared == nil { record.isStray = true }
+            }
+            return .giveUp(record, node.historyMismatch ?? "")
+        })
+
+    static let awaitProof = Rule(
+        name: "await-proof",
+        why: "A standby neither streams nor is rewound until the content of its WAL has been compared.",
+        applies: { $0.needsProof && !$0.mayActOnNumbers },
+        action: { node in
+            let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }
+            return .wait(node.sourceWait ?? failure ?? "its WAL has yet to be compared with the upstream's")
+        })
+}
+
+extension Node {
+    /// A result that allows nothing is replaced after this time, since the upstream may have changed.
+    private static let comparisonLife = Duration.seconds(2)
+
+    /// Unproven data needs a proof, and so does each new stream from a source, which may have been replaced
+    /// or restored. Data that is cloned in any case needs none.
+    fileprivate var needsProof: Bool {
+        guard store.data.unproven != nil || followsSourceAsLeader, postgres.report?.gate == .closed else {
+            return false
+        }
+        return !hasDiverged || isWorthRewinding
+    }
+
+    /// While a standby still replays, the end of its files can only prove that the WAL is the same.
+    private var comparedEnd: Position? { walEnd ?? postgres.report?.endInFiles }
+
+    fileprivate var comparisonPlan: WALComparisonPlan? {
+        guard needsProof, hasPrimaryBeacon, let own = comparedEnd, let system = document?.systemIdentifier,
+            walEnd != nil || store.data.unproven != nil, !awaitsReplay,
+            let upstream = hasDiverged ? rewindSource : sourceUpstream ?? view.joiningUpstream
+        else { return nil }
+        return WALComparisonPlan(upstream: upstream, own: own, systemIdentifier: system)
+    }
+
+    fileprivate var currentComparison: WALComparison? {
+        guard let last = rejoin.comparison, last.plan == comparisonPlan, now - last.at < Node.comparisonLife
+        else { return nil }
+        return last.result
+    }
+
+    /// A server that is not on the cluster's timeline says nothing about the cluster's history.
+    private func isOfThisHistory(_ comparison: WALComparison) -> Bool {
+        comparison.theirs.timeline == view.primary?.timeline
+    }
+
+    fileprivate var isProvenPartOfHistory: Bool {
+        guard let found = rejoin.comparison?.result, postgres.report?.gate == .closed else { return false }
+        return found.hasAllOfOwn && found.own == comparedEnd && isOfThisHistory(found)
+    }
+
+    /// Whether the rules that go by timeline numbers may now rewind this member, or let it stream.
+    fileprivate var mayActOnNumbers: Bool {
+        guard let found = currentComparison else { return false }
+        // A source that has removed the WAL refuses the stream, and its error is reported.
+        guard store.data.unproven != nil else { return !found.isDifferent }
+        return found.isConfirmed && isOfThisHistory(found) && hasDiverged && !found.hasAllOfTheirs
+    }
+
+    /// Why the data must be cloned again. The valid data of a standby cluster's leader is kept instead: it
+    /// may be the last copy of what the source has lost.
+    fileprivate var historyMismatch: String? {
+        guard needsProof, walEnd != nil, let found = currentComparison, isOfThisHistory(found),
+            store.data.state != .valid, !mayActOnNumbers, !found.hasAllOfTheirs
+        else { return nil }
+        let upstream = comparisonPlan?.upstream.member.name ?? "its upstream"
+        guard found.shared != nil || found.isDifferent else {
+            return
+                "its WAL ends at \(found.own), and \(upstream) no longer has the WAL to compare it with, so "
+                + "it is cloned again"
+        }
+        return "its WAL ends at \(found.own), and differs from the WAL that \(upstream) has under the same "
+            + "timeline number, so it is cloned again"
+    }
+
+    /// Why this leader of a standby cluster does not stream from a source that looks right by its numbers.
+    var sourceMismatch: String? {
+        guard store.data.state == .valid, !isStreaming, let found = rejoin.comparison?.result,
+            found.isDifferent
+        else { return nil }
+        return
+            "its WAL differs from this cluster's, which ends at \(found.own), although the timeline number "
+            + "is the same. `matriarch reinit \(me)` gives this cluster's data up and clones the source again"
+    }
+
+    mutating func concludeComparison(_ plan: WALComparisonPlan, _ outcome: PostgresOutcome, begun: Instant) {
+        guard let result = outcome.comparison, rejoin.isSinceHistoryChange(begun) else { return }
+        rejoin.compared(result, by: plan, at: now)
+    }
+
+    /// Called when the cluster has taken over a history that need not continue its own.
+    mutating func doubtOwnHistory() {
+        rejoin.historyChanged(at: now)
+        var record = store.data
+        record.unproven = record.unproven ?? (record.state == .valid ? .valid : .joining)
+        if record.state == .valid { record.state = .joining }
+        if record.state != .none { write(record) }
+    }
+}
