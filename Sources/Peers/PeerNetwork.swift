@@ -17,10 +17,6 @@ public protocol PeerNetworkDelegate: AnyObject {
     func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via)
 }
 
-extension PeerNetworkDelegate {
-    public func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {}
-}
-
 /// The authenticated, encrypted links of this agent to all others (peers: The links).
 ///
 /// Each agent opens one link to each peer; its requests go out on that one and their answers come back on

@@ -67,6 +67,16 @@ import Testing
         stage.runUntil("both have said so") { !one.refused.isEmpty && !twin.refused.isEmpty }
         #expect(one.refused.first == .ownName("pg1", instance: "another machine"))
         #expect(twin.refused.first == .ownName("pg1", instance: "instance of pg1"))
+        #expect(one.namesakes.isEmpty && twin.namesakes.isEmpty)
+    }
+
+    @Test func `a copy of our own machine is reported at both ends`() throws {
+        let one = try Station(stage, "pg1", secret: secret, nonce: 1)
+        let copy = try Station(stage, "pg1", secret: secret, nonce: 2)
+        copy.network.setPeers([one.target()])
+        stage.runUntil("both have said so") { !one.namesakes.isEmpty && !copy.namesakes.isEmpty }
+        #expect(one.namesakes[0].nonce == 2 && one.namesakes[0].host == "127.0.0.1")
+        #expect(copy.namesakes[0].nonce == 1 && copy.namesakes[0].via == .outgoing(one.target().endpoint))
     }
 
     @Test func `a refusal reaches the other side in words`() throws {

@@ -48,6 +48,7 @@ final class Station: PeerNetworkDelegate {
     private(set) var connected: [PeerIdentity] = []
     private(set) var disconnected: [PeerIdentity] = []
     private(set) var refused: [RefusalReason] = []
+    private(set) var namesakes: [(nonce: UInt64, host: String, via: Via)] = []
     /// Those that people would hear of.
     private(set) var toldRefusals = 0
     /// Called for each request; an answer is sent back.
@@ -103,6 +104,10 @@ final class Station: PeerNetworkDelegate {
     func disconnected(_ peer: PeerIdentity, via: Via) {
         if case .outgoing = via { disconnected.append(peer) }
     }
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {
+        namesakes.append((nonce, host, via))
+    }
+
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {
         refused.append(reason)
         if heldBack != nil { toldRefusals += 1 }

@@ -33,6 +33,15 @@ struct SwarmTests {
         #expect(outcome.violation == nil, "matriarch-simulate --seed \(seed) --minutes 2 shows why")
     }
 
+    @Test(.tags(.sweep), arguments: [Options.Setup.sites, .clones], 1...3 as ClosedRange<UInt64>)
+    func aFewSeedsWithASecondSiteOrClonesPass(_ setup: Options.Setup, _ seed: UInt64) {
+        var simulation = Simulation(seed: seed, options: .swarm(seed: seed, setup: setup))
+        simulation.length = .seconds(180)
+        #expect(
+            simulation.run().violation == nil,
+            "matriarch-simulate --seed \(seed) --setup \(setup) --minutes 3")
+    }
+
     @Test func theSameSeedGivesTheSameTrace() {
         var traces: [[String]] = [[], []]
         for number in 0..<2 { _ = simulation(6, minutes: 1).run { traces[number].append($0) } }

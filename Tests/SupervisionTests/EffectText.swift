@@ -60,6 +60,8 @@ enum EffectText {
         case .commandAnswer(let id, let answer): "command \(id) \(text(answer))"
         case .news where envelope.claim != nil:
             "is at \(envelope.claim?.member.address ?? ""), bound to \(envelope.claim?.agents ?? [])"
+        case .news where envelope.duplicate != nil:
+            "you are a copy of \(envelope.duplicate?.original.host ?? "")"
         case .news: envelope.rollCall.map { $0.accepted.map { "untouched, with \($0)" } ?? "roll call" }
         case .question, .reply: nil
         }
@@ -221,5 +223,6 @@ enum EffectText {
             }
         let lost = record.lostBranches.map { ", left behind on \($0.map(\.timeline))" } ?? ""
         return "data \(record.state.rawValue), frozen \(record.frozenTerm), intent \(intent)\(lost)"
+            + (record.unproven == nil ? "" : ", WAL unproven")
     }
 }

@@ -65,7 +65,9 @@ import Testing
         var node = try #require(stage.node)
         node.persist()
         #expect(node.durable.sequence > 0)
-        node.takeVerdict(RollbackVerdict(nonce: 5, reached: 100, isLed: false), from: stage.sender("b"))
+        let verdict = Envelope(
+            cluster: nil, body: .rolledBack(RollbackVerdict(nonce: 5, reached: 100, isLed: false)))
+        node.receive(verdict, from: stage.sender("b"), at: LinkOrigin(), on: nil)
         let written = node.effects.compactMap { effect -> UInt64? in
             if case .persist(let state, _) = effect { state.sequence } else { nil }
         }

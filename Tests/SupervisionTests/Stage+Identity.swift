@@ -24,8 +24,8 @@ extension Stage {
             let end = Position(timeline: plan.upstream.timeline, lsn: LSN(1 << 40))
             outcome.comparison = comparison(of: plan.own, with: history(endingAt: end, knowing: []))
             if outcome.comparison == nil { outcome.result = .failed("no answer") }
-        case .surveySource(let plan) where plan.purpose == .partner:
-            outcome.source = compared(partnerView ?? SourceView(), for: order)
+        case .surveySource(let plan) where plan.purpose == .partner && !isPartnerSlow:
+            outcome.source = SourceView()
         default: return false
         }
         pending.append(.postgresFinished(job, outcome))

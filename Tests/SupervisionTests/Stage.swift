@@ -38,8 +38,8 @@ import Testing
 /// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
 ///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
-/// - `wal same|twin|gone|silent` what each later comparison of WAL finds; `partner [source=3:0/500]` what the
-///   other site answers from now on
+/// - `wal same|twin|gone|silent` what each later comparison of WAL finds; after `partner slow`,
+///   `done source=3:0/500` ends a question to the partner
 /// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
@@ -74,8 +74,8 @@ final class Stage {
     var lives: [MemberID: (nonce: BootNonce, life: StateSequence)] = [:]
     var sequence: UInt64 = 0
     var upstreamWAL = UpstreamWAL.same
-    /// What the other site answers to a promoted cluster; nil while Postgres does not run there.
-    var partnerView: SourceView?
+    /// Unless this is set, a question to the partner finds at once that Postgres does not run there.
+    var isPartnerSlow = false
 
     /// What must never happen and did; a test fails on the first.
     var complaints: [String] = []

@@ -1,6 +1,7 @@
 internal import FoundationEssentials
+internal import Glibc
 
-/// What benchmarks compare a node's copy with.
+/// Copies of a node that its agent does not make.
 extension ClusterNode {
     /// A copy of another node's data by pg_basebackup alone, from here, as the agent would ask for it.
     ///
@@ -19,6 +20,15 @@ extension ClusterNode {
                 ],
             within: limit)
         return Moment.current - start
+    }
+
+    /// Makes this spare machine a clone of a running one, as a hypervisor's snapshot does. Only the address
+    /// differs, so `peers` still names the originals.
+    public func becomeClone(of original: ClusterNode, among originals: [ClusterNode]) throws {
+        try original.haltEverything()
+        defer { original.signalEverything(SIGCONT) }
+        try Tool.run(["cp", "-a", original.dataDirectory, original.stateDirectory, directory])
+        try configure(["node_name": original.name, "peers": originals.map(\.address).joined(separator: ",")])
     }
 
     /// Takes the data away, and nothing of what the node remembers.

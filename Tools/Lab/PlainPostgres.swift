@@ -167,6 +167,7 @@ public final class PlainPostgresPair: Sendable {
 
     public var first: PlainPostgres { servers[0] }
     public var second: PlainPostgres { servers[1] }
+    public var all: [PlainPostgres] { servers }
     private let servers: [PlainPostgres]
     private let network: Network?
     private let claim: Claim

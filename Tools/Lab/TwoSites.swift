@@ -18,7 +18,7 @@ public struct TwoSites {
         try Self.admit(at: first)
         let second = try make()
         (self.first, self.second) = (first, second)
-        try second.follow(first.nodes.map(\.address), port: 5433, as: Self.role, password: Self.password)
+        try nameSource(of: second)
         try second.start()
         try second.untilFollowing()
         try Self.admit(at: second)
@@ -32,6 +32,12 @@ public struct TwoSites {
     }
 
     public func other(than site: Cluster) -> Cluster { site === first ? second : first }
+
+    /// Sets `standby_source` at this site to the other one, for the next start of its agents.
+    public func nameSource(of site: Cluster) throws {
+        try site.follow(
+            other(than: site).nodes.map(\.address), port: 5433, as: Self.role, password: Self.password)
+    }
 
     /// The words of the command that demotes this site.
     public func demotion(of site: Cluster, password: String? = nil) throws -> [String] {

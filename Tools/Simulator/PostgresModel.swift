@@ -297,6 +297,9 @@ final class PostgresModel {
         var number = world.wal.timeline(of: log) + 1
         while skipping.contains(number) { number += 1 }
         let promoted = world.wal.promote(log, to: number)
+        // A walsender that has sent a partial record past the fork ends its stream.
+        let ahead = server?.senders.filter { $0.value.sent > log.end }.keys.sorted() ?? []
+        for standby in ahead { endSender(to: standby) }
         directory?.log = promoted
         directory?.files.ready = world.archive.number(of: log.end)
         directory?.hasStandbySignal = false

@@ -33,7 +33,7 @@ final class SiteOperator {
     init(_ world: World, _ own: Faults, judgedBy judge: SiteChecker) {
         random = SeededRandom(seed: world.seed ^ 0x4F50_4552_4154)
         let second = world.addSecondSite(
-            members: random.chance(0.3) ? 1 : world.options.members, judgedBy: judge)
+            members: random.chance(0.3) ? 1 : world.options.members, alsoJudgedBy: [judge])
         (sites, faults, self.judge) = ([world, second], [own, Faults(second)], judge)
     }
 
@@ -170,6 +170,8 @@ final class SiteOperator {
         let deadline = first.now + Simulation.recoveryLimit * 3
         var complaint: String? = "the sites were not looked at"
         while complaint != nil, first.now < deadline, first.violation == nil, !first.isExhausted {
+            // An agent that was told to stop may have exited only now.
+            for machine in sites.flatMap(\.machines) { machine.agent.start() }
             first.run(until: first.now + .seconds(15))
             let writer = sites.first { $0.openPrimary != nil }
             complaint =

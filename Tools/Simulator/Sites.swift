@@ -4,11 +4,11 @@ import Supervision
 /// What an operator can do to one of two sites.
 extension World {
     /// Adds a second site, which is created as a standby cluster of this one.
-    func addSecondSite(members: Int, judgedBy checker: SiteChecker) -> World {
+    func addSecondSite(members: Int, alsoJudgedBy checkers: [any Checker] = []) -> World {
         var other = options
         (other.members, other.witness) = (members, options.witness && members > 2)
         let site = World(
-            seed: seed ^ 0x4641_5221, options: other, trace: trace, checkers: Checkers.all() + [checker],
+            seed: seed ^ 0x4641_5221, options: other, trace: trace, checkers: Checkers.all() + checkers,
             beside: self, domain: "far")
         for machine in site.machines {
             machine.setSource(login)

@@ -41,6 +41,9 @@ struct SourcePassword {
         case .fetchWAL(var plan):
             plan.source = settled(plan.source)
             return .fetchWAL(plan)
+        case .compareWAL(var plan):
+            plan.upstream = settled(plan.upstream)
+            return .compareWAL(plan)
         case .makeRoom(var plan):
             plan.source = plan.source.map { settled($0) }
             return .makeRoom(plan)

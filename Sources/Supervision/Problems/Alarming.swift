@@ -146,6 +146,8 @@ extension Node {
 
     private func mayBegin(_ problem: Problem, _ status: StatusReport) -> Bool {
         switch problem.knownKind {
+        // A copy's hook reaches the people of the original cluster, which has none of its problems.
+        case _ where duplicates.original != nil: problem.isOf(.duplicateMachine)
         case .noQuorum: status.firstVoterHeard ?? me.name == me.name
         // Members without a vote report only to a leader.
         case .memberLost:

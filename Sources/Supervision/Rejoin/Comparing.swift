@@ -52,12 +52,12 @@ extension Node {
     private static let comparisonLife = Duration.seconds(2)
 
     /// Unproven data needs a proof, and so does each new stream from a source, which may have been replaced
-    /// or restored. Data that is cloned in any case needs none.
+    /// or restored. Unproven data that is cloned in any case needs none.
     fileprivate var needsProof: Bool {
         guard store.data.unproven != nil || followsSourceAsLeader, postgres.report?.gate == .closed else {
             return false
         }
-        return !hasDiverged || isWorthRewinding
+        return store.data.state == .valid && store.data.isStray != true || !hasDiverged || isWorthRewinding
     }
 
     /// While a standby still replays, the end of its files can only prove that the WAL is the same.
@@ -66,7 +66,8 @@ extension Node {
     fileprivate var comparisonPlan: WALComparisonPlan? {
         guard needsProof, hasPrimaryBeacon, let own = comparedEnd, let system = document?.systemIdentifier,
             walEnd != nil || store.data.unproven != nil, !awaitsReplay,
-            let upstream = hasDiverged ? rewindSource : sourceUpstream ?? view.joiningUpstream
+            let upstream = hasDiverged && isWorthRewinding
+                ? rewindSource : sourceUpstream ?? view.joiningUpstream
         else { return nil }
         return WALComparisonPlan(upstream: upstream, own: own, systemIdentifier: system)
     }
@@ -114,7 +115,8 @@ extension Node {
     /// Why this leader of a standby cluster does not stream from a source that looks right by its numbers.
     var sourceMismatch: String? {
         guard store.data.state == .valid, !isStreaming, let found = rejoin.comparison?.result,
-            found.isDifferent
+            found.isDifferent,
+            found.theirs.timeline == leadership?.source.last?.view.server?.position.timeline
         else { return nil }
         return
             "its WAL differs from this cluster's, which ends at \(found.own), although the timeline number "

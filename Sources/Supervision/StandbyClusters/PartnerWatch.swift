@@ -42,6 +42,8 @@ struct PartnerWatch: Sendable {
     private(set) var askedAt: Instant?
     /// Since when no host of the partner has answered with this cluster's data.
     private(set) var silentSince: Instant?
+    /// The last question found neither a server nor proof that none runs.
+    private(set) var isUnanswered = false
     /// The partner's primary, and when it was last seen.
     private(set) var writer: (host: SourceLogin.Host, at: Instant)?
     /// A primary of the partner that was promoted from this cluster's history.
@@ -50,6 +52,7 @@ struct PartnerWatch: Sendable {
     /// - Parameter isSure: every host has answered or has refused the connection.
     mutating func asked(finding server: SourceView.Server?, isSure: Bool, at now: Instant) {
         (askedAt, silentSince) = (now, server == nil ? silentSince ?? now : nil)
+        isUnanswered = server == nil && !isSure
         if let server, server.isPrimary { return writer = (server.host, now) }
         // One lost answer does not end the alarm.
         if isSure || writer.map({ now - $0.at > Self.interval * 3 }) == true { writer = nil }
@@ -83,6 +86,9 @@ extension Node {
         // The partner's name may have been pointed at this cluster, as after a migration.
         let isOther = !found.isOwnPrimary(askedBy: plan) && found.failure == nil
         let server = found.server.flatMap { systems.contains($0.systemIdentifier) && isOther ? $0 : nil }
+        if server == nil, let doubt = found.doubts.first, isOpen, !partner.isUnanswered {
+            record(.note, .notice, "\(me) can't tell whether the other site accepts writes: \(doubt)")
+        }
         partner.asked(finding: server, isSure: outcome.result == .done && found.doubts.isEmpty, at: now)
         guard let server, server.isPrimary, checksForSuccessor else { return }
         let promotions = document.activeLineages.filter { $0.epoch > 0 }

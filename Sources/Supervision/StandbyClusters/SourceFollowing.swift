@@ -7,7 +7,8 @@ extension Rule {
     static let surveySource = Rule(
         name: "survey-source", why: "The leader of a standby cluster asks the source where its WAL is.",
         applies: { node in
-            node.followsSourceAsLeader && node.jobs.checkpoint == nil && node.mayTry(.surveySource)
+            (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.jobs.checkpoint == nil
+                && node.mayTry(.surveySource)
                 && node.nextSourceRecord == nil
                 && node.leadership?.source.isDue(isStreaming: node.isStreaming, at: node.now) == true
         },
@@ -22,7 +23,10 @@ extension Rule {
     static let recordSource = Rule(
         name: "record-source",
         why: "The members of a standby cluster must know its leader, and the source's timeline history.",
-        applies: { $0.followsSourceAsLeader && $0.raft.canPropose && $0.nextSourceRecord != nil },
+        applies: { node in
+            (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
+                && node.nextSourceRecord != nil
+        },
         action: { node in node.nextSourceRecord.map { .propose($0.document, $0.text) } ?? .wait(nil) })
 
     static let passSourceOn = Rule(
@@ -100,6 +104,15 @@ extension Node {
         view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0 && !holdsLostBranch
     }
 
+    /// Postgres has followed a failover of the source between `cluster promote` and the freeze. The leader
+    /// can be promoted only after it has recorded that timeline.
+    fileprivate var leavesFromUnknownTimeline: Bool {
+        guard isLeader, view.primary?.epoch == 0, document?.source?.end != nil, store.data.state == .valid,
+            let end = walEnd
+        else { return false }
+        return end.timeline > view.primary?.timeline ?? 0
+    }
+
     /// The source's primary, to which the members of a demoted cluster are rewound.
     var sourcePrimary: SourceLogin.Host? {
         guard isLeader else { return freshBeacon?.sourcePrimary }
@@ -109,6 +122,7 @@ extension Node {
 
     fileprivate var nextSourceRecord: (document: ClusterDocument, text: String)? {
         guard var document, let known = document.source?.login else { return nil }
+        guard view.followsSource else { return recordingOwnTimeline(in: document) }
         // The setting of a demoted cluster may name the source that it was created from.
         if var login = settings.source, document.sourceSince == nil {
             if login.password.isEmpty { login.password = known.password }
@@ -130,6 +144,20 @@ extension Node {
         document.systemIdentifier = server.systemIdentifier
         document.takeHistory(of: server, by: me)
         return (document, "the source is on timeline \(server.position.timeline)")
+    }
+
+    private func recordingOwnTimeline(in document: ClusterDocument) -> (
+        document: ClusterDocument, text: String
+    )? {
+        guard var look = leadership?.source.last?.view, look.own?.timeline == walEnd?.timeline else {
+            return nil
+        }
+        look.server = nil
+        guard let own = newestHistory(in: look) else { return nil }
+        var next = document
+        next.takeHistory(of: own, by: me)
+        next.maximumTimeline = max(next.maximumTimeline, own.position.timeline + settings.timelineGap)
+        return (next, "the source's WAL here ends on timeline \(own.position.timeline)")
     }
 
     /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.

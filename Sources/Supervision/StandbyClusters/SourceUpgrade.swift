@@ -21,7 +21,11 @@ extension Node {
         guard let look = leadership?.source.last?.view else {
             return .tryAgain("the source has not answered yet")
         }
-        guard look.server != nil else { return .refused("the source can't be cloned: \(look.silence)") }
+        guard look.server != nil else {
+            return .refused(
+                "the source can't be cloned: \(look.silence). Repeat the command when it answers; if it has "
+                    + "had a major upgrade, run `matriarch upgrade` instead")
+        }
         return otherSystemAtSource.map { .refused("the source does not have this cluster's data: \($0)") }
     }
 

@@ -106,8 +106,9 @@ extension RealPostgres {
                 for copy in cluster.spares { try #require((try? copy.view())?.leader == nil) }
                 return cluster.nodes[0].age ?? .zero > Arena.lease * 12
             }
-            let told = try cluster.spares[1].command("explain").output
-            #expect(told.contains("a second machine may answer as pg1"), "\(told)")
+            let told = try cluster.spares.map { try $0.command("explain").output }
+            #expect(told[0].contains("this machine is a copy of pg1"), "\(told)")
+            #expect(told[1].contains("all voters must confirm that, and pg1 has not"), "\(told)")
             try cluster.destroy()
         }
 

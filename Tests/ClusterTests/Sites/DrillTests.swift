@@ -173,6 +173,36 @@ extension RealPostgres {
             }
         }
 
+        /// The first site gets `standby_source` only after the loss. The second has had it from its creation.
+        @Test("After a drill standby_source keeps a lost site closed", arguments: [true, false])
+        func closedAfterDrill(_ losesFirst: Bool) throws {
+            try withSites(nodes: 1) { sites in
+                let (lost, kept) = losesFirst ? (sites.first, sites.second) : (sites.second, sites.first)
+                for site in losesFirst ? [lost, kept] : [kept] {
+                    try sites.move(from: site)
+                    try site.untilFollowing()
+                    try site.untilReplayed(from: sites.other(than: site).nodes[0].entrance)
+                }
+                try kept.nodes.losePower()
+                _ = try lost.nodes[0].value("create table only_here as select 1")
+                try lost.nodes.losePower()
+                try kept.nodes[0].returnPower()
+                _ = try kept.nodes[0].demand(
+                    ["cluster", "promote", "--force", "--yes"], within: Arena.timeout)
+                if losesFirst { try sites.nameSource(of: lost) }
+                try lost.nodes[0].returnPower()
+                try lost.until("it says why it is closed", within: Arena.timeout) {
+                    try lost.nodes[0].command("explain").output.contains("no primary opens here")
+                }
+                #expect(try !lost.nodes[0].view().writable)
+
+                let told = try lost.nodes[0].demand(try sites.demotion(of: lost), within: Arena.timeout)
+                #expect("\(told)".contains("they are given up"), "\(told)")
+                try lost.untilFollowing()
+                try lost.untilReplayed(from: kept.nodes[0].entrance)
+            }
+        }
+
         @Test("After a forced promotion the old site is rewound, and keeps its diverged WAL")
         func afterForce() throws {
             try withSites(nodes: 3) { sites in
@@ -184,6 +214,10 @@ extension RealPostgres {
                 for node in first.nodes { try node.returnPower() }
                 try first.until(.writable, within: Arena.timeout)
                 let clones = count("clone", at: first)
+                try second.until("both sites accept writes, which is an alarm", within: Arena.timeout) {
+                    try second.nodes[0].command("alarms").output.contains(
+                        "both this cluster and the other site")
+                }
 
                 let question = try first.nodes[0].commandAtTerminal(try sites.demotion(of: first))
                 #expect(question.status == 1 && question.output.contains("keeps at most 1"), "\(question)")
@@ -193,6 +227,9 @@ extension RealPostgres {
                 #expect("\(told)".contains("they are given up"), "\(told)")
                 try untilMoved(from: first, sites)
                 #expect(count("clone", at: first) == clones)
+                try second.until("the alarm ends", within: Arena.timeout) {
+                    try second.nodes[0].command("alarms").status == 0
+                }
                 for node in first.nodes {
                     #expect(try node.value("select to_regclass('only_here') is null") == "t")
                     #expect(try !Files.list(node.dataDirectory + ".diverged").isEmpty)

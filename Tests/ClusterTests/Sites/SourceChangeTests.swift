@@ -108,6 +108,10 @@ extension RealPostgres {
                 #expect(early.status == 1 && early.error.contains("upgrade the source first"), "\(early)")
                 try source.primary().upgrade()
                 let advice = "`matriarch upgrade --to \(NewPostgres.major)`"
+                // The leader may not have seen the new system identifier yet.
+                let head = try site.node(try site.nodes[0].view().leader ?? "")
+                let atOnce = try head.command("reinit", head.name)
+                #expect(atOnce.status == 1 && atOnce.error.contains("matriarch upgrade"), "\(atOnce)")
                 let view = try site.until(
                     Condition("it names the upgrade") { $0.source?.failure?.contains(advice) == true })
                 let leader = try site.node(view.leader ?? "")

@@ -13,9 +13,9 @@ struct DemotionChecker: Checker {
             guard machine.agent.node?.document?.refusesWrites == true else { return nil }
             return "\(machine.id) makes a primary in a demoted cluster"
         case .arming(let machine, let epoch, _):
-            guard machine.agent.node?.document?.refusesWrites == true, machine.guardian.epoch != epoch else {
-                return nil
-            }
+            // A renewal may cross the end of the primary. The guard refuses an epoch that it has disarmed.
+            guard machine.agent.node?.document?.refusesWrites == true, machine.guardian.newestEpoch != epoch
+            else { return nil }
             return "\(machine.id) arms for term \(epoch) in a demoted cluster"
         default: return nil
         }

@@ -1,0 +1,100 @@
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite("Cloned machines", .serialized, .requiresRoot, .requiresPostgres, .requiresCluster)
+    struct DuplicateTests {
+        /// The snapshots halt the originals for a moment, which must not cost the lease.
+        private static let settings = ["lease_duration": "\(Int(Arena.longLease.seconds))s"]
+
+        private func bootClones(of originals: [ClusterNode], in cluster: Cluster, _ trial: Trial) throws {
+            for (clone, original) in zip(cluster.spares, originals) {
+                try clone.becomeClone(of: original, among: cluster.nodes)
+            }
+            try trial.writesGoOn()
+            for clone in cluster.spares { try clone.start() }
+        }
+
+        private func untilRefused(_ cluster: Cluster) throws {
+            for clone in cluster.spares {
+                try cluster.until(
+                    "an alarm names \(clone.address), and the clone knows", within: Arena.timeout
+                ) {
+                    try cluster.nodes[0].command("alarms").output.contains("the machine at \(clone.address) ")
+                        && clone.command("explain").output.contains("this machine is a copy")
+                }
+                #expect((try? clone.value("select 1")) == nil)
+            }
+        }
+
+        @Test("The clone of a sole voter is refused, also when it restarts while its original is down")
+        func soleVoter() throws {
+            let cluster = try Arena.makeCluster(nodes: 2, spares: 1)
+            try Arena.trial(on: cluster, once: cluster.isWhole) { cluster, trial in
+                let (primary, clone) = (try cluster.primary(), cluster.spares[0])
+                try bootClones(of: [primary], in: cluster, trial)
+                try untilRefused(cluster)
+                try trial.writesGoOn()
+                let force = try clone.command("quorum", "force", "--yes")
+                #expect(force.status == 1 && force.error.contains("still answers"), "\(force)")
+
+                try [primary, clone].losePower()
+                try clone.returnPower()
+                try cluster.until("the clone has had the time of several elections", within: Arena.timeout) {
+                    try #require((try? clone.view())?.leader == nil)
+                    return clone.age ?? .zero > Arena.lease * 4
+                }
+                try clone.losePower()
+                try primary.returnPower()
+                try cluster.until(cluster.isWhole, within: Arena.timeout)
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test("Clones of all members fence no original", .tags(.slow)) func allMembers() throws {
+            let cluster = try Arena.makeCluster(spares: 3, settings: Self.settings)
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
+                try bootClones(of: cluster.nodes, in: cluster, trial)
+                try untilRefused(cluster)
+                try cluster.nodes[0].order("switchover")
+                try trial.writesGoOn()
+                try cluster.spares.losePower()
+                try cluster.until("the alarms end", within: Arena.timeout) {
+                    try cluster.nodes[0].command("alarms").status == 0
+                }
+                #expect(!cluster.nodes.contains { $0.log().contains("event=rolled-back ") })
+                try trial.expectNothingLost()
+            }
+        }
+
+        @Test(
+            "A forced quorum recovers a cluster that clones have fenced in release 0.5", .tags(.versions),
+            .enabled(if: VersionTests.previous != nil, VersionTests.hint))
+        func fencedByLastRelease() throws {
+            let old = Programs(directory: try #require(VersionTests.previous))
+            let cluster = try Cluster(Cluster.Options(spares: 3, settings: Self.settings), programs: old)
+            try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
+                let standby = cluster.others(than: try cluster.primary())[0]
+                try bootClones(of: cluster.nodes, in: cluster, trial)
+                try cluster.until("every original is fenced", within: Arena.timeout) {
+                    cluster.nodes.allSatisfy { $0.log().contains("event=rolled-back ") }
+                }
+                try (cluster.spares + cluster.nodes).losePower()
+                for node in cluster.nodes {
+                    try node.install(Programs(directory: BuiltPrograms.directory))
+                    try node.returnPower()
+                }
+                try cluster.until("explain names the command", within: Arena.timeout) {
+                    try standby.command("explain").output.contains("can't vote")
+                }
+                _ = try standby.demand(["quorum", "force", "--yes"], within: Arena.timeout)
+                try cluster.until(cluster.bearsALoss, within: Arena.timeout)
+                try trial.writesGoOn()
+                try trial.expectNothingLost()
+            }
+        }
+    }
+}

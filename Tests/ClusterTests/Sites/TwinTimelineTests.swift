@@ -1,0 +1,124 @@
+import Lab
+import Platform
+import TestSupport
+import Testing
+
+extension RealPostgres {
+    @Suite(
+        "Two histories under one timeline number", .serialized, .requiresRoot, .requiresPostgres,
+        .requiresCluster)
+    struct TwinTimelineTests {
+        private func run(_ sql: String, at server: PlainPostgres) throws {
+            try Session(server.endpoint, within: .seconds(30)).run(sql, within: Arena.timeout)
+        }
+
+        /// Two standbys of plain PostgreSQL are promoted at one LSN, so their history files are equal. With
+        /// `switchesWAL` the cluster's WAL ends with the zeros of a switched segment.
+        @Test("A standby cluster does not stream from its source's twin", arguments: [false, true])
+        func plainSource(switchesWAL: Bool) throws {
+            let servers = try PlainPostgresPair(.replicated, servers: 3, placement: .loopback)
+            let (source, twin) = (servers.second, servers.all[2])
+            try run(
+                "create role site login replication password 'far'; create table t (who text)",
+                at: servers.first)
+            for standby in [source, twin] {
+                let session = try Session(standby.endpoint, within: .seconds(30))
+                try #require(
+                    waitUntil("\(standby.name) has the table") {
+                        (try? session.value("table t union select 'x'")) == "x"
+                    })
+            }
+            try servers.first.stop()
+            for server in [source, twin] {
+                try server.promote()
+                try run("insert into t values ('\(server.name)'); checkpoint", at: server)
+            }
+            let cluster = try Arena.makeCluster(nodes: 2, placement: .loopback, lease: .seconds(4))
+            try twin.stop()
+            try cluster.follow(
+                [source, twin].map(\.endpoint.address), port: 5433, as: "site", password: "far")
+            try cluster.start()
+            try cluster.until(cluster.isFollowing, within: Arena.timeout)
+            if switchesWAL {
+                try run("select pg_switch_wal()", at: source)
+                let end = try Session(source.endpoint, within: .seconds(30)).value(
+                    "select pg_current_wal_flush_lsn()")
+                try cluster.until("the switch has arrived", within: Arena.timeout) {
+                    try cluster.nodes.allSatisfy {
+                        try $0.value("select pg_last_wal_replay_lsn() >= '\(end ?? "")'") == "t"
+                    }
+                }
+            }
+            try source.kill()
+            try twin.start()
+            try run(
+                "set statement_timeout = 0; select pg_logical_emit_message(true, '', repeat('x', 50000000))",
+                at: twin)
+
+            let view = try cluster.until(
+                Condition("it names the other WAL") {
+                    $0.source?.failure?.contains("its WAL differs") == true
+                },
+                within: Arena.timeout)
+            #expect(view.source?.streaming == false)
+            #expect(try cluster.nodes.map { try $0.value("table t") } == [source.name, source.name])
+            let leader = try cluster.node(view.leader ?? "")
+            try leader.order("reinit", leader.name, within: Arena.timeout)
+            try cluster.untilReplayed(from: twin.endpoint)
+            #expect(try cluster.nodes.map { try $0.value("table t") } == [twin.name, twin.name])
+            try cluster.destroy()
+        }
+
+        @Test(
+            "Sites that release 0.5 has put on the same timeline lose no row of the one that stays",
+            .tags(.versions), .enabled(if: VersionTests.previous != nil, VersionTests.hint),
+            arguments: [false, true])
+        func promotedByLastRelease(switchesOver: Bool) throws {
+            let old = Programs(directory: try #require(VersionTests.previous))
+            let options = Cluster.Options(placement: .loopback, settings: ["lease_duration": "4s"])
+            let sites = try TwoSites { try Cluster(options, programs: old) }
+            let (first, second) = (sites.first, sites.second)
+            let last = try first.primary()
+            try first.until(first.bearsALoss, within: Arena.timeout)
+            try second.untilReplayed(from: last.entrance)
+            for node in first.others(than: last) + [last] { try node.stop() }
+            _ = try second.nodes[0].demand(["cluster", "promote"], within: Arena.timeout)
+            _ = try second.primary().value("create table kept as select generate_series(1, 30)")
+            for node in first.nodes { try node.start() }
+            for site in [first, second] { try site.until(site.bearsALoss, within: Arena.timeout) }
+            let histories = try [first, second].map {
+                try Files.readText(try $0.primary().dataDirectory + "/pg_wal/00000002.history")
+            }
+            try #require(histories[0] == histories[1])
+
+            for site in [first, second] {
+                for node in site.nodes {
+                    try node.install(Programs(directory: BuiltPrograms.directory))
+                    try #require(try node.askForReplacement() == [])
+                    try site.until(site.bearsALoss, seenBy: [node], within: Arena.timeout)
+                }
+            }
+            if switchesOver { _ = try second.nodes[0].demand(["switchover"], within: Arena.timeout) }
+            let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
+            #expect("\(told)".contains("they are given up"), "\(told)")
+            try first.untilFollowing()
+            try first.untilReplayed(from: try second.primary().entrance)
+            for node in first.nodes {
+                #expect(try node.value("select count(*) from kept") == "30")
+            }
+            try sites.move(from: second)
+            #expect(try first.primary().value("select count(*) from kept") == "30")
+            for site in [first, second] { try site.destroy() }
+        }
+    }
+}
+
+extension Cluster {
+    /// Unlike `untilFollowing`, this also holds for two members, of which only one votes.
+    fileprivate var isFollowing: Condition {
+        let names = nodes.map(\.name)
+        return Condition("all members follow the source") { view in
+            view.source?.streaming == true && names.allSatisfy { view.member($0)?.isHealthy == true }
+        }
+    }
+}

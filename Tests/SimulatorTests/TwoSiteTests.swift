@@ -1,0 +1,232 @@
+import Consensus
+import Supervision
+import Testing
+
+@testable import Simulator
+
+/// Two sites that both run the rules (protocol: Standby clusters; Comparing histories).
+@Suite struct TwoSiteTests {
+    private struct Sites {
+        let first: World
+        let second: World
+
+        /// - Parameter gap: 0 promotes as release 0.5 and plain PostgreSQL do.
+        init(members: Int = 3, gap: Timeline = 10) throws {
+            first =
+                Cluster(members) {
+                    ($0.synchronousMode, $0.hasSecondSite, $0.timelineGap) = (.automatic, true, gap)
+                }.world
+            second = first.addSecondSite(members: members)
+            try untilFollowing(second)
+        }
+
+        func other(than site: World) -> World { site === first ? second : first }
+        func run(for time: Duration) { first.run(until: first.now + time) }
+
+        func until(within limit: Duration = .seconds(120), _ condition: () -> Bool) throws {
+            let isReached = first.run(until: first.now + limit, condition)
+            try #require(
+                isReached,
+                "\(String(describing: first.violation))\n\(first.trace.newest.joined(separator: "\n"))")
+        }
+
+        func untilFollowing(_ site: World) throws {
+            try until { site.complaint(following: other(than: site)) == nil }
+            run(for: .seconds(6))
+        }
+
+        @discardableResult
+        func order(_ command: Command, at site: World, expecting verdict: CommandAnswer.Verdict = .accepted)
+            throws -> CommandAnswer
+        {
+            var answer: CommandAnswer??
+            site.insist(on: command) { answer = $0 }
+            try until { answer != nil }
+            let given = try #require(answer ?? nil)
+            try #require(given.verdict == verdict, "\(given.reason ?? "")")
+            return given
+        }
+
+        func demotion(of site: World, dryRun: Bool) -> Command {
+            .demoteCluster(source: other(than: site).login, dryRun: dryRun)
+        }
+
+        /// - Returns: whether the command has warned that writes are given up.
+        @discardableResult
+        func demote(_ site: World) throws -> Bool {
+            let plan = try order(demotion(of: site, dryRun: true), at: site)
+            try order(demotion(of: site, dryRun: false), at: site)
+            return plan.warnings.contains { $0.contains("given up") }
+        }
+
+        func promote(_ site: World, force: Bool = false) throws {
+            try order(.promoteCluster(dryRun: false, force: force), at: site)
+            try until { site.openPrimary != nil }
+        }
+
+        func move(from site: World) throws {
+            #expect(try !demote(site))
+            try promote(other(than: site))
+            try untilFollowing(site)
+        }
+
+        /// The first site shuts down cleanly, the second is promoted, and the first opens again.
+        func split() throws {
+            var isDown = false
+            first.shutDown { isDown = true }
+            try until { isDown }
+            try promote(second)
+            for machine in first.machines { machine.agent.start() }
+            try until { Settled.complaint(in: first) == nil && Settled.complaint(in: second) == nil }
+        }
+
+        func expectClosed(_ site: World) {
+            #expect(
+                !first.run(until: first.now + .seconds(60)) { site.openPrimary != nil }
+                    && first.violation == nil)
+        }
+    }
+
+    @Test func aDrillCopiesNothing() throws {
+        let sites = try Sites()
+        let clones = sites.first.tally.clones + sites.second.tally.clones
+        try sites.move(from: sites.first)
+        try sites.move(from: sites.second)
+        #expect(sites.first.tally.clones + sites.second.tally.clones == clones)
+        #expect(sites.first.tally.rewinds + sites.second.tally.rewinds == 0)
+    }
+
+    @Test func aPromotedSiteDoesNotTakeTheTimelineThatTheOtherTakesNext() throws {
+        let sites = try Sites()
+        try sites.split()
+        #expect([sites.first, sites.second].map { $0.openPrimary?.postgres.position.timeline } == [2, 12])
+    }
+
+    @Test(arguments: [false, true]) func aSiteOnATwinTimelineIsWarnedAndClonedAgain(_ switchesOver: Bool)
+        throws
+    {
+        let sites = try Sites(gap: 0)
+        try sites.split()
+        let lineages = [sites.first, sites.second].map { $0.newestCommitted?.document.currentLineage }
+        try #require(
+            lineages[0]?.timeline == lineages[1]?.timeline && lineages[0]?.switchLSN == lineages[1]?.switchLSN
+        )
+        if switchesOver {
+            // The first site's WAL then ends before the second site's next fork, like an ancestor's.
+            sites.run(for: .seconds(30))
+            try sites.order(.switchover(target: nil, dryRun: false, reason: "command"), at: sites.second)
+            try sites.until { sites.second.openPrimary?.postgres.position.timeline == 3 }
+        }
+        let clones = sites.first.tally.clones
+        #expect(try sites.demote(sites.first))
+        try sites.untilFollowing(sites.first)
+        #expect(sites.first.tally.clones == clones + 3)
+        try sites.move(from: sites.second)
+    }
+
+    @Test func aMemberThatMissedTheDemotionAndTheFailbackIsClonedAgain() throws {
+        let sites = try Sites(gap: 0)
+        try sites.split()
+        let absent = try #require(sites.first.machines.first { !$0.postgres.isWritable })
+        absent.crash()
+        sites.run(for: .seconds(20))
+        try sites.demote(sites.first)
+        sites.run(for: .seconds(40))
+        try sites.move(from: sites.second)
+        absent.boot()
+        try sites.until { Settled.complaint(in: sites.first) == nil }
+    }
+
+    @Test func aFailoverOfTheSourceDuringAForcedPromotionDoesNotStopIt() throws {
+        let sites = try Sites(members: 2)
+        let head = try #require(sites.second.machines.first { $0.agent.node?.isLeader == true })
+        // The commit of the promotion waits for the disk, while Postgres follows the source's switchover.
+        head.diskStalledUntil = sites.first.now + .seconds(20)
+        head.agent.feed(.requested(900, .promoteCluster(dryRun: false, force: true)))
+        sites.run(for: .milliseconds(200))
+        head.agent.feed(.requested(901, .promoteCluster(dryRun: false, force: true)))
+        try sites.order(.switchover(target: nil, dryRun: false, reason: "command"), at: sites.first)
+        try sites.until(within: .seconds(15)) { head.postgres.position.timeline == 2 }
+        try sites.until { sites.second.openPrimary != nil }
+    }
+
+    @Test func twoSitesThatAcceptWritesRaiseAnAlarmUntilOneIsDemoted() throws {
+        let sites = try Sites()
+        try sites.split()
+        let address = try #require(sites.first.openPrimary).address
+        try sites.until(within: .seconds(15)) { sites.second.hasProblem(.splitBrain, naming: address) }
+        try sites.demote(sites.first)
+        try sites.until(within: .seconds(30)) { !sites.second.hasProblem(.splitBrain, naming: address) }
+    }
+
+    @Test(arguments: [1, 3]) func afterADrillTheSettingKeepsTheFirstSiteClosed(_ members: Int) throws {
+        let sites = try Sites(members: members)
+        try sites.move(from: sites.first)
+        try sites.move(from: sites.second)
+        // The first site does not need to reach the second, and its last writes get no further.
+        sites.first.network.separate(sites.first.machines, from: sites.second.machines)
+        sites.run(for: .seconds(5))
+        for machine in sites.first.machines { machine.crash() }
+        try sites.promote(sites.second, force: true)
+        for machine in sites.first.machines {
+            machine.setSource(sites.second.login)
+            machine.boot()
+        }
+        sites.expectClosed(sites.first)
+        sites.first.network.heal()
+        #expect(try sites.demote(sites.first))
+        try sites.untilFollowing(sites.first)
+    }
+
+    @Test func aSiteThatHasAlwaysHadTheSettingStaysClosedBesideItsSuccessor() throws {
+        let sites = try Sites()
+        try sites.move(from: sites.first)
+        for machine in sites.second.machines { machine.crash() }
+        try sites.promote(sites.first, force: true)
+        for machine in sites.second.machines { machine.boot() }
+        sites.expectClosed(sites.second)
+        #expect(try sites.demote(sites.second))
+        try sites.untilFollowing(sites.second)
+        try sites.move(from: sites.first)
+    }
+
+    @Test func aFormerSourceThatIsStartedAgainDoesNotKeepThePromotedSiteClosed() throws {
+        let sites = try Sites()
+        try sites.split()
+        for machine in sites.second.machines { machine.crash() }
+        for machine in sites.second.machines { machine.boot() }
+        try sites.until { sites.second.openPrimary != nil }
+    }
+
+    @Test func aSettingThatWasRemovedAfterThePromotionKeepsTheSiteClosedWhenItIsBack() throws {
+        let sites = try Sites(members: 1)
+        try sites.move(from: sites.first)
+        let machine = sites.second.machines[0]
+        for login in [nil, sites.first.login] {
+            sites.run(for: .seconds(30))
+            machine.crash()
+            machine.setSource(login)
+            machine.boot()
+        }
+        sites.expectClosed(sites.second)
+    }
+
+    @Test func aDemotionIsRefusedWhenTheSourceWasPromotedAfterItsPlan() throws {
+        let sites = try Sites()
+        #expect(
+            try sites.order(sites.demotion(of: sites.first, dryRun: true), at: sites.first).warnings.isEmpty)
+        try sites.promote(sites.second, force: true)
+        let refusal = try sites.order(
+            sites.demotion(of: sites.first, dryRun: false), at: sites.first, expecting: .refused)
+        #expect(refusal.reason?.contains("given up") == true)
+    }
+
+    @Test func aSiteIsNotDemotedForItsOwnPrimaryUnderAnotherName() throws {
+        let sites = try Sites(members: 1)
+        var login = sites.first.login
+        login.hosts[0].port += 1
+        let refusal = try sites.order(
+            .demoteCluster(source: login, dryRun: true), at: sites.first, expecting: .refused)
+        #expect(refusal.reason?.contains("this cluster's own primary") == true)
+    }
+}
