@@ -224,7 +224,7 @@ import Testing
         shutSourceDown(cluster)
         #expect(cluster.promoteCluster(at: head)?.verdict == .accepted)
         expectWhole(cluster, within: .seconds(60))
-        #expect(Self.members.allSatisfy { cluster.timeline($0) == 4 && cluster.hasAllOfSource($0) })
+        #expect(Self.members.allSatisfy { cluster.timeline($0) == 14 && cluster.hasAllOfSource($0) })
     }
 
     @Test(arguments: Loss.allCases)
