@@ -61,7 +61,8 @@ import Testing
         let node = try #require(cluster.machine("c").agent.node)
         let original = Sender(member: "a", instance: cluster.machine("a").agent.durable.instance, nonce: 1)
         #expect(node.relocation.binding?.includes(original) == false)
-        #expect(node.peers.links.map(\.host) == ["a.new", "b.new", "c.herd"], "a copy would find its original")
+        #expect(
+            node.peers.links.map(\.host) == ["a.new", "b.new", "c.herd"], "a copy would find its original")
         cluster.heal()
         expectWhole(cluster, moved: 2)
     }

@@ -18,6 +18,12 @@ struct SwarmTests {
         #expect(outcome.rewinds > 0)
     }
 
+    @Test func aCopyBecomesValidAlthoughItsSourceFailsOverBeforeItHasCaughtUp() {
+        var simulation = Simulation(seed: 122, options: .swarm(seed: 122, setup: .sites))
+        simulation.length = .seconds(300)
+        #expect(simulation.run().violation == nil)
+    }
+
     @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
         #expect(simulation(158_424_434, minutes: 2).run().violation == nil)
     }

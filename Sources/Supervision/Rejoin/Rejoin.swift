@@ -23,10 +23,13 @@ struct Rejoin: Sendable {
     /// On the primary. The turns outlive a term, as the clones do.
     var cloneTurns = CloneTurns()
 
-    /// Keeps the first position that is heard in each term while the data is joining.
+    /// Keeps the first position that is heard in each term and on each timeline while the data is joining.
+    /// The source of a standby cluster changes its timeline within a term.
     mutating func heard(_ beacon: Beacon, whileJoining isJoining: Bool) {
         guard isJoining else { return mark = nil }
-        guard mark?.term != beacon.term, beacon.isSource, let position = beacon.position else { return }
+        guard beacon.isSource, let position = beacon.position,
+            mark?.term != beacon.term || mark?.position.timeline != position.timeline
+        else { return }
         mark = (beacon.term, position)
     }
 
@@ -50,7 +53,7 @@ struct Rejoin: Sendable {
 
     /// A rewind that has not begun was justified by the former history, so it becomes a clone.
     mutating func historyChanged(at now: Instant) {
-        (historyChangedAt, comparison, isRewindAhead) = (now, nil, false)
+        (historyChangedAt, comparison, isRewindAhead, mark) = (now, nil, false, nil)
     }
 
     mutating func compared(_ result: WALComparison, by plan: WALComparisonPlan?, at now: Instant) {

@@ -14,15 +14,22 @@ struct StandbyChecker: Checker {
                 server.rule != .placeholder
             else { return nil }
             return "\(machine.id) is a standby, and promoted by hand it would acknowledge writes"
-        case .streamBegan(let machine, _):
+        case .streamBegan(let machine, let upstream):
             guard let name = machine.postgres.server?.receiver?.name, name.hasPrefix("matriarch:") else {
                 return nil
             }
             // Data that a new clone will replace is intact until its Postgres is stopped.
             if [.valid, .cloning].contains(machine.agent.durable.data.state) { return nil }
+            // A member that has just learned of another history needs a moment to stop its walreceiver.
+            if machine.agent.durable.data.unproven == .valid, !counts(name, at: upstream) { return nil }
             return "\(machine.id) acknowledges commits as \(name), and its data is "
                 + "\(machine.agent.durable.data.state)"
         default: return nil
         }
+    }
+
+    private func counts(_ name: String, at upstream: Machine) -> Bool {
+        guard case .any(_, let names)? = upstream.postgres.server?.rule else { return false }
+        return names.contains(name)
     }
 }
