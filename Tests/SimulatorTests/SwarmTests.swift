@@ -24,6 +24,13 @@ struct SwarmTests {
         #expect(simulation.run().violation == nil)
     }
 
+    @Test func copiesThatTurnEachOtherAwayDoNotFloodTheNetwork() {
+        var simulation = Simulation(seed: 3, options: .swarm(seed: 3, setup: .clones))
+        simulation.length = .seconds(120)
+        let outcome = simulation.run()
+        #expect(outcome.violation == nil && outcome.events < 200_000)
+    }
+
     @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
         #expect(simulation(158_424_434, minutes: 2).run().violation == nil)
     }

@@ -120,7 +120,9 @@ public struct Simulation: Hashable, Sendable {
             }
             return nodes.flatMap(\.problemList).first { $0.severity == .alarm }
         }
-        for _ in 0..<60 where world.violation == nil {
+        // The network may deliver a clone's last message late, and a duplicate of that message later still.
+        let lateness = world.neighbours.isEmpty ? 0 : options.weather.lateness.milliseconds / 500
+        for _ in 0..<60 + lateness where world.violation == nil {
             if alarm() == nil { return }
             world.run(until: world.now + .seconds(1))
         }

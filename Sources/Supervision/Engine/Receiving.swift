@@ -9,6 +9,7 @@ extension Node {
             record(.wrongCluster, .warning, "\(sender.member) belongs to another cluster (\(cluster))")
             return
         }
+        pardonIfForced(envelope, from: sender, origin)
         let place = whereabouts(of: sender, origin)
         if place == .doubtful || envelope.isFromDuplicate == true {
             return turnAway(sender, origin, on: channel)

@@ -217,6 +217,12 @@ extension Node {
                 "the last primary \(last?.name ?? "") has not been heard since the cold start: waiting for "
                 + "it (cold_start_wait)"
         }
+        // This machine may be an old snapshot, and the others hear it only after its original's silence.
+        if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
+            now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait
+        {
+            return "\(me) has a new address: waiting for the other members, which may have more WAL"
+        }
         let grace = raft.timings.freezeGrace
         if now - since < grace {
             return "waiting \(grace.milliseconds) ms for the other members to report their WAL"

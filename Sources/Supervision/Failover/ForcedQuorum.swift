@@ -256,6 +256,12 @@ extension Node {
     /// promoted a standby meanwhile, on a timeline that the history lacks or uses for another promotion.
     mutating func noteLostBranches(of former: Entry<ClusterDocument>) {
         guard let document, Generation(of: former.version.term) != raft.generation else { return }
+        // A member that was left behind may have followed other primaries under the same timeline numbers.
+        let hasTwin = former.document.lineages.contains { own in
+            guard let begin = own.switchLSN, let other = document.lineage(own.timeline) else { return false }
+            return other.epoch == own.epoch && other.switchLSN.map { $0 != begin } == true
+        }
+        if hasTwin || !isMember(identity) { doubtOwnHistory() }
         let lost = former.document.lineages.filter { document.lineage($0.timeline)?.epoch != $0.epoch }
         guard !lost.isEmpty else { return }
         var record = store.data

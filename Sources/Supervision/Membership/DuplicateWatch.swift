@@ -32,11 +32,13 @@ struct DuplicateWatch: Sendable {
         var lastHeard: Instant
         /// The other agent has spoken since, so it was not this one's predecessor behind a stale link.
         var isConfirmed: Bool
+        var answeredAt: Instant?
     }
 
     private static let limit = 32
     /// Messages that an ended agent sent last have been read by then.
     private static let overlap = Duration.seconds(1)
+    private static let answerInterval = Duration.milliseconds(250)
 
     private(set) var suspects: [Suspect] = []
     private var residents: [MemberID: (agent: BootNonce, heardAt: Instant)] = [:]
@@ -54,6 +56,10 @@ struct DuplicateWatch: Sendable {
 
     mutating func heardAtHome(_ sender: Sender, at now: Instant) {
         residents[sender.member] = (sender.nonce, now)
+        forget(sender)
+    }
+
+    mutating func forget(_ sender: Sender) {
         if !suspects.isEmpty { suspects.removeAll { $0.sender == sender } }
     }
 
@@ -62,6 +68,15 @@ struct DuplicateWatch: Sendable {
         let index = place(of: sender, from: address, at: now)
         guard let known = residents[sender.member], known.agent == resident else { return }
         if known.heardAt > suspects[index].since + Self.overlap { suspects[index].isConfirmed = true }
+    }
+
+    /// Two copies turn each other away. Without a pause between answers they would do so without end.
+    mutating func takeTurnToAnswer(_ sender: Sender, at now: Instant) -> Bool {
+        guard let index = suspects.firstIndex(where: { $0.sender == sender }),
+            suspects[index].answeredAt.map({ now - $0 >= Self.answerInterval }) ?? true
+        else { return false }
+        suspects[index].answeredAt = now
+        return true
     }
 
     /// An agent with this node's own name and instance has connected, so two of them run.

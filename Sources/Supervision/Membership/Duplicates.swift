@@ -8,7 +8,7 @@ extension Rule {
     static let duplicateMachine = Rule(
         name: "duplicate-machine",
         why: "This machine is a copy of a member that still ran, so it takes no part and runs no Postgres.",
-        remedy: Node.duplicateRemedy,
+        remedy: Node.ownRemedy,
         applies: { $0.duplicates.original != nil },
         action: { node in
             if node.isAlive { return .kill("this machine is a copy of another member") }
@@ -30,6 +30,9 @@ extension Node {
     fileprivate static let duplicateRemedy =
         "switch it off. To make a cluster of its own, follow the manual's page on snapshots; to make it a "
         + "new member, give it another node_name and an empty state_directory"
+    fileprivate static let ownRemedy =
+        duplicateRemedy + ". If this machine is the original, it may have commits that the other lacks: "
+        + "switch the other off, and run `matriarch quorum force` here"
     /// The links to the addresses on record are open by then, and a copy has found its original.
     private static let (dialTime, searchTime) = (Duration.seconds(2), Duration.seconds(10))
     /// A refused machine speaks at least every five seconds, so its alarm ends this long after its last word.
@@ -37,6 +40,14 @@ extension Node {
 
     /// This member takes no part in elections, and believes no message.
     var isExcluded: Bool { rollback.isRolledBack || duplicates.original != nil }
+
+    /// A member must have been silent at its address on record for so long before it is heard at another.
+    var silenceBeforeMove: Duration { max(raft.timings.lease, Node.dialTime) }
+
+    /// The address that this member had on record when the agent started, if it runs at another.
+    var formerAddress: PeerAddress? {
+        addressAtStart.flatMap { $0.isSamePlace(as: settings.member.peerAddress) ? nil : $0 }
+    }
 
     private func resident(for sender: Sender, _ origin: LinkOrigin) -> BootNonce? {
         guard !origin.links.isEmpty, let recorded = document?.member(sender.member)?.peerAddress else {
@@ -56,9 +67,7 @@ extension Node {
         guard let declared = origin.declared, !declared.isSamePlace(as: record.peerAddress) else {
             return .home
         }
-        let isSilent = duplicates.lastAtHome(sender.member).map {
-            now - $0 >= max(raft.timings.lease, Node.dialTime)
-        }
+        let isSilent = duplicates.lastAtHome(sender.member).map { now - $0 >= silenceBeforeMove }
         return isSilent != false && now - startedAt >= Node.dialTime ? .moved : .doubtful
     }
 
@@ -67,12 +76,21 @@ extension Node {
         whereabouts(of: sender, origin) != .doubtful
     }
 
+    /// A refused agent is heard again once an operator has forced a quorum there, and no other agent leads.
+    mutating func pardonIfForced(_ envelope: Envelope, from sender: Sender, _ origin: LinkOrigin) {
+        guard case .consensus(let message) = envelope.body, raft.isOutdated(by: message), isForsaken,
+            resident(for: sender, origin) == nil
+        else { return }
+        duplicates.forget(sender)
+    }
+
     /// Drops a message of an agent that is not the member. A confirmed duplicate is told so.
     mutating func turnAway(_ sender: Sender, _ origin: LinkOrigin, on channel: Channel?) {
         guard let resident = resident(for: sender, origin), resident != sender.nonce,
             let recorded = document?.member(sender.member)?.peerAddress
         else { return }
         duplicates.heard(sender, from: address(of: origin, besides: recorded), beside: resident, at: now)
+        guard duplicates.takeTurnToAnswer(sender, at: now) else { return }
         // If the member's machine has only rebooted, this message makes the stale link to it close.
         guard duplicates.isConfirmed(sender) else { return send(.news, to: .member(sender.member)) }
         guard let channel else { return }
@@ -94,16 +112,26 @@ extension Node {
 
     /// The agent dials its own address on record, where it should find itself or nobody.
     var addressToSearch: PeerAddress? {
-        let recorded =
-            now - startedAt < Node.searchTime ? addressAtStart : hasMoved ? myRecord?.peerAddress : nil
-        return (duplicates.original ?? recorded).map {
-            PeerAddress(member: nil, host: $0.host, port: $0.port)
-        }
+        (addressOfOriginal ?? abandonedAddress).map { PeerAddress(member: nil, host: $0.host, port: $0.port) }
+    }
+
+    /// If an agent with this one's name answers there, this machine is the copy.
+    private var addressOfOriginal: PeerAddress? {
+        if let original = duplicates.original { return original }
+        return now - startedAt < Node.searchTime ? addressAtStart : hasMoved ? myRecord?.peerAddress : nil
+    }
+
+    /// The old machine may be booted after the move. Either machine may have writes then, so neither yields.
+    private var abandonedAddress: PeerAddress? {
+        guard let former = formerAddress,
+            document?.members.contains(where: { $0.peerAddress.isSamePlace(as: former) }) == false
+        else { return nil }
+        return former
     }
 
     /// - Parameter dialled: nil when the other agent has opened the connection.
     mutating func metNamesake(_ agent: BootNonce, _ origin: LinkOrigin, dialled: PeerAddress?) {
-        if let dialled, addressToSearch?.isSamePlace(as: dialled) == true {
+        if let dialled, addressOfOriginal?.isSamePlace(as: dialled) == true {
             return refuseOwnMachine(for: dialled)
         }
         guard duplicates.original == nil, let recorded = myRecord?.peerAddress, !hasMoved else { return }
@@ -113,12 +141,13 @@ extension Node {
 
     /// The verdict counts when it names the address that this member has on record too: a peer with an older
     /// document can't tell a move from a copy. A sole voter records any address by itself, so the verdict
-    /// also counts if no member follows it.
+    /// also counts if no member follows it. An open primary gives its members time to connect first.
     mutating func take(_ verdict: DuplicateVerdict) {
         let isUnfollowed = document?.voters.all == [me] && !peers.reports.contains { isReachable($0.member) }
         guard verdict.nonce == nonce,
             myRecord?.peerAddress.isSamePlace(as: verdict.original) == true
-                || duplicates.original != nil || isUnfollowed && now - startedAt >= Node.searchTime
+                || duplicates.original != nil
+                || isUnfollowed && (!isOpen || now - startedAt >= Node.searchTime)
         else { return }
         refuseOwnMachine(for: verdict.original)
     }
@@ -146,9 +175,9 @@ extension Node {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
         else { return nil }
-        return
-            "this machine is a copy of \(me), which still answers at \(original.host): "
-            + Node.duplicateRemedy
+        return "this machine is a copy of \(me), which answered at \(original.host) a moment ago. To keep "
+            + "this machine instead, switch that one off for good, and repeat the command after "
+            + "\(Node.alarmTime.wholeSeconds) s"
     }
 
     // MARK: what operators see
@@ -158,27 +187,38 @@ extension Node {
     }
 
     var duplicateBlockage: Explanation.Blockage? {
-        duplicateReason.map { .init(reason: $0, remedy: Node.duplicateRemedy) }
+        duplicateReason.map { .init(reason: $0, remedy: Node.ownRemedy) }
     }
 
     /// The leader raises the alarm for each copy. A copy of the leader may speak only to the others.
     var duplicateProblems: [Problem] {
         if let duplicateReason {
-            return [.alarm(.duplicateMachine, of: me.name, duplicateReason, remedy: Node.duplicateRemedy)]
+            return [.alarm(.duplicateMachine, of: me.name, duplicateReason, remedy: Node.ownRemedy)]
         }
         var found: [Problem] = []
         for suspect in duplicates.suspects
         where suspect.isConfirmed && now - suspect.lastHeard < Node.alarmTime {
             let member = suspect.sender.member
-            guard [me, member, nil].contains(heardLeader),
+            let isAtOldAddress = member == me && suspect.address == abandonedAddress?.host
+            guard [me, member, nil].contains(heardLeader) || isAtOldAddress,
                 !found.contains(where: { $0.part == suspect.address })
             else { continue }
-            found.append(
-                .alarm(
-                    .duplicateMachine, of: me.name, part: suspect.address,
-                    "\(me) refuses the machine at \(suspect.address) as a copy of \(member)",
-                    remedy: Node.duplicateRemedy))
+            found.append(isAtOldAddress ? oldMachineAlarm(suspect.address) : alarm(for: suspect))
         }
         return found
+    }
+
+    private func alarm(for suspect: DuplicateWatch.Suspect) -> Problem {
+        let text = "\(me) refuses the machine at \(suspect.address) as a copy of \(suspect.sender.member)"
+        return .alarm(
+            .duplicateMachine, of: me.name, part: suspect.address, text, remedy: Node.duplicateRemedy)
+    }
+
+    private func oldMachineAlarm(_ address: String) -> Problem {
+        .alarm(
+            .duplicateMachine, of: me.name, part: address,
+            "\(me) has moved, and another machine answers as \(me) at its old address \(address)",
+            remedy: "both may accept writes: save the rows of the one that you do not keep, and switch it off"
+        )
     }
 }

@@ -4,12 +4,12 @@ extension Rule {
     static let relocate = Rule(
         name: "relocate",
         why: "A leader that was elected at new addresses records them before it opens a primary.",
-        applies: { $0.isLeader && $0.relocation.isAgreed(by: $0.me) },
+        applies: { $0.isLeader && ($0.relocation.isAgreed(by: $0.me) || $0.isMovedSoleVoter) },
         action: { node in
             guard node.raft.canPropose, let document = node.document else {
                 return .wait("the new addresses of the voters are being committed")
             }
-            let moved = node.relocation.binding?.members.filter(node.isElsewhere) ?? []
+            let moved = node.relocation.binding?.members.filter(node.isElsewhere) ?? [node.ownRecord]
             return .propose(moved.reduce(document) { $0.moving($1) }, Node.whereabouts(of: moved))
         })
 }
@@ -18,6 +18,9 @@ extension Rule {
 extension Node {
     /// A claim is valid for so long, and a name must have had one agent for so long.
     private var listeningTime: Duration { max(raft.timings.promise, .seconds(3)) }
+
+    /// A sole voter needs no binding, but the others send their WAL positions to its address on record.
+    fileprivate var isMovedSoleVoter: Bool { hasMoved && document?.voters.all == [me] && needsFreeze }
 
     private var possibleVoters: [MemberID] {
         Set([raft.hard.accepted?.document, document].flatMap { $0?.voters.all ?? [] }).sorted()

@@ -14,6 +14,8 @@ extension Node {
             return .hold(reason: StandbySource.refusal, .standbyCluster)
         }
         let route = routeByPrimary()
+        // A site that is kept closed refuses its clients too, so that they try the other site.
+        if case .hold = route, let sourceRefusal { return .hold(reason: sourceRefusal, .standbyCluster) }
         if case .hold = route, isWaitingForUpgrade {
             return .hold(reason: "a major upgrade of PostgreSQL is under way", .upgrade)
         }

@@ -190,6 +190,7 @@ extension Node {
         doubtOwnHistory()
         // With this proof the leader's data is valid again, even if the source is lost now.
         if let found = leadership?.source.last?.view.comparison { rejoin.compared(found, by: nil, at: now) }
+        leadership?.source.followingBegan()
         (archiving, slots) = (Archiving(), Slots(now: now))
         switchover.forgetFinal()
         let lost = document.branches(lostFrom: former)

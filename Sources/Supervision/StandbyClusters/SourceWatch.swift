@@ -24,6 +24,8 @@ struct SourceWatch: Sendable {
     var proof = ShutdownCheck()
     /// Since when a command waits for a look.
     private var askedAt: Instant?
+    /// The last look was made for a demotion, so it has not begun to watch the source for `proof`.
+    private var isOutdated = false
     /// The login that a command wants tried before a demotion.
     private(set) var candidate: SourceLogin?
 
@@ -35,13 +37,15 @@ struct SourceWatch: Sendable {
 
     func isDue(isStreaming: Bool, at now: Instant) -> Bool {
         guard let last else { return true }
-        if isAsked { return true }
+        if isAsked || isOutdated { return true }
         let isCalm = isStreaming && last.view.server?.isPrimary == true
         return now - last.ended >= (isCalm ? Self.calmInterval : Self.busyInterval)
     }
 
+    mutating func followingBegan() { isOutdated = true }
+
     mutating func looked(_ look: Look, for system: UInt64?) {
-        last = look
+        (last, isOutdated) = (look, false)
         guard let server = look.view.server, server.systemIdentifier == system ?? server.systemIdentifier
         else {
             return

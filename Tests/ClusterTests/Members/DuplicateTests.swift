@@ -38,7 +38,7 @@ extension RealPostgres {
                 try untilRefused(cluster)
                 try trial.writesGoOn()
                 let force = try clone.command("quorum", "force", "--yes")
-                #expect(force.status == 1 && force.error.contains("still answers"), "\(force)")
+                #expect(force.status == 1 && force.error.contains("a moment ago"), "\(force)")
 
                 try [primary, clone].losePower()
                 try clone.returnPower()

@@ -187,6 +187,9 @@ extension RealPostgres {
                 _ = try lost.nodes[0].value("create table only_here as select 1")
                 try lost.nodes.losePower()
                 try kept.nodes[0].returnPower()
+                try kept.until("its agent answers", within: Arena.timeout) {
+                    (try? kept.nodes[0].view()) != nil
+                }
                 _ = try kept.nodes[0].demand(
                     ["cluster", "promote", "--force", "--yes"], within: Arena.timeout)
                 if losesFirst { try sites.nameSource(of: lost) }
@@ -195,6 +198,12 @@ extension RealPostgres {
                     try lost.nodes[0].command("explain").output.contains("no primary opens here")
                 }
                 #expect(try !lost.nodes[0].view().writable)
+                try lost.until("it refuses clients instead of holding them", within: Arena.timeout) {
+                    do { _ = try lost.nodes[0].value("select 1", at: lost.nodes[0].entrance) } catch {
+                        return "\(error)".contains("takes no writes")
+                    }
+                    return false
+                }
 
                 let told = try lost.nodes[0].demand(try sites.demotion(of: lost), within: Arena.timeout)
                 #expect("\(told)".contains("they are given up"), "\(told)")
