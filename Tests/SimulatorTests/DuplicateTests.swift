@@ -80,39 +80,6 @@ import Testing
         #expect(clones.machines[0].agent.node?.decision.rule == "duplicate-machine")
     }
 
-    /// The snapshot of a sole voter boots while its original is down, so it passes for a move.
-    private func replacedByOldSnapshot() throws -> (cluster: Cluster, original: Machine, clone: Machine) {
-        let cluster = wholeCluster(2)
-        let original = cluster.machine(try #require(cluster.primary))
-        let clones = cluster.world.clone([original])
-        cluster.run(for: .seconds(5))
-        original.crash()
-        cluster.world.refusesClones = false
-        clones.machines[0].boot()
-        let took = cluster.run(within: .seconds(120)) { _ in clones.openPrimary != nil }
-        try #require(took != nil, "\(String(describing: cluster.violation)) \(cluster.traceTail)")
-        return (cluster, original, clones.machines[0])
-    }
-
-    @Test func anOldSnapshotOfTheSoleVoterFetchesWhatTheStandbyHas() throws {
-        let (cluster, original, clone) = try replacedByOldSnapshot()
-        cluster.run(for: .seconds(30))
-        let standby = try #require(cluster.world.machines.first { $0 !== original })
-        #expect(standby.postgres.position.timeline == clone.postgres.position.timeline)
-        #expect(cluster.world.tally.rewinds == 0 && cluster.world.tally.clones == 1, "\(cluster.traceTail)")
-    }
-
-    @Test func anOriginalThatReturnsAfterTheMoveStaysClosedUntilAQuorumIsForced() throws {
-        let (cluster, original, clone) = try replacedByOldSnapshot()
-        cluster.run(for: .seconds(30))
-        original.boot()
-        #expect(cluster.run(within: .seconds(30)) { $0.world.openPrimary != nil } == nil)
-        clone.crash()
-        cluster.run(for: .seconds(30))
-        cluster.forceQuorum(at: original.id)
-        expectWhole(cluster, within: .seconds(120))
-    }
-
     @Test(arguments: [1, 3]) func oldMachinesThatBootAfterAMoveRaiseAnAlarm(_ members: Int) throws {
         let cluster = wholeCluster(members)
         let moved = cluster.world.clone(cluster.world.machines, findsClones: true)

@@ -6,8 +6,8 @@ import Testing
 
 @Suite("Swarm")
 struct SwarmTests {
-    private func simulation(_ seed: UInt64, minutes: Int64) -> Simulation {
-        var simulation = Simulation(seed: seed, options: .swarm(seed: seed))
+    private func simulation(_ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster) -> Simulation {
+        var simulation = Simulation(seed: seed, options: .swarm(seed: seed, setup: setup))
         simulation.length = .seconds(minutes * 60)
         return simulation
     }
@@ -19,15 +19,11 @@ struct SwarmTests {
     }
 
     @Test func aCopyBecomesValidAlthoughItsSourceFailsOverBeforeItHasCaughtUp() {
-        var simulation = Simulation(seed: 122, options: .swarm(seed: 122, setup: .sites))
-        simulation.length = .seconds(300)
-        #expect(simulation.run().violation == nil)
+        #expect(simulation(122, minutes: 5, setup: .sites).run().violation == nil)
     }
 
     @Test func copiesThatTurnEachOtherAwayDoNotFloodTheNetwork() {
-        var simulation = Simulation(seed: 3, options: .swarm(seed: 3, setup: .clones))
-        simulation.length = .seconds(120)
-        let outcome = simulation.run()
+        let outcome = simulation(3, minutes: 2, setup: .clones).run()
         #expect(outcome.violation == nil && outcome.events < 200_000)
     }
 
@@ -48,10 +44,8 @@ struct SwarmTests {
 
     @Test(.tags(.sweep), arguments: [Options.Setup.sites, .clones], 1...3 as ClosedRange<UInt64>)
     func aFewSeedsWithASecondSiteOrClonesPass(_ setup: Options.Setup, _ seed: UInt64) {
-        var simulation = Simulation(seed: seed, options: .swarm(seed: seed, setup: setup))
-        simulation.length = .seconds(180)
         #expect(
-            simulation.run().violation == nil,
+            simulation(seed, minutes: 3, setup: setup).run().violation == nil,
             "matriarch-simulate --seed \(seed) --setup \(setup) --minutes 3")
     }
 

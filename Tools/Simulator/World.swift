@@ -16,8 +16,6 @@ final class World {
     let wal: WriteAheadLog
     /// The world that this one stands beside; nil in the main world.
     unowned let main: World?
-    /// False once a clone has booted while its original was down, which no rule can tell from a move.
-    var refusesClones = true
     /// The worlds that stand beside this one.
     private(set) var neighbours: [World] = []
     /// The machines' addresses end with this name.

@@ -61,6 +61,7 @@ extension Rule {
         why: "Replication stays stopped until the new primary is recorded in the cluster document.",
         applies: { $0.isHeldFrozen && !$0.isLeader },
         action: { node in
+            if node.mustAdmitMovedMember { return Rule.configureStandby.action(node) }
             let leader = node.raft.leader?.name ?? "a leader"
             return .wait(
                 "replication is frozen for the failover in term \(node.store.data.frozenTerm), "
@@ -89,6 +90,15 @@ extension Node {
         if document.primary?.member == me, document.primary?.epoch == raft.term { return false }
         if isGoingOn || suspendedUntil != nil { return false }
         return postgres.report != nil && !mayResume && !canReopen
+    }
+
+    /// A leader at a new address may have to fetch WAL from here, so pg_hba.conf must admit it now.
+    fileprivate var mustAdmitMovedMember: Bool {
+        guard postgres.state == .standby, jobs.background == nil, mayTry(.configure),
+            let admitted = postgres.applied?.memberAddresses,
+            let wanted = managedConfiguration(asPrimary: false)
+        else { return false }
+        return !wanted.memberAddresses.allSatisfy(admitted.contains)
     }
 
     /// This member has proposed to resume as primary. What it hears meanwhile is evaluated after the commit.

@@ -108,7 +108,8 @@ extension RealPostgres {
             }
             let told = try cluster.spares.map { try $0.command("explain").output }
             #expect(told[0].contains("this machine is a copy of pg1"), "\(told)")
-            #expect(told[1].contains("all voters must confirm that, and pg1 has not"), "\(told)")
+            let original = try cluster.nodes[0].command("explain").output
+            #expect(original.contains("peers on pg1 does not name"), "\(original)")
             try cluster.destroy()
         }
 

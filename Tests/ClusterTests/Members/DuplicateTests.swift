@@ -54,6 +54,47 @@ extension RealPostgres {
             }
         }
 
+        @Test(
+            "An old snapshot that boots while its original is down loses no row of the standby", .tags(.slow))
+        func soleVoterAfterLoss() throws {
+            let cluster = try Arena.makeCluster(nodes: 2, spares: 1)
+            defer { _ = try? cluster.destroy() }
+            try cluster.start()
+            try cluster.until(cluster.isWhole, within: Arena.timeout)
+            let (original, clone) = (try cluster.primary(), cluster.spares[0])
+            let standby = try #require(cluster.nodes.first { $0 !== original })
+            func untilStandby(has tables: String) throws {
+                let query =
+                    "select string_agg(relname, ' ' order by relname) from pg_class where relname ~ '^made_'"
+                try cluster.until("the standby has \(tables)", within: Arena.timeout) {
+                    (try? standby.value(query)) == tables
+                }
+            }
+            try clone.becomeClone(of: original, among: cluster.nodes)
+            _ = try original.value("create table made_1_later ()", at: original.entrance)
+            try untilStandby(has: "made_1_later")
+            try original.losePower()
+            try clone.start()
+            try cluster.until("the clone takes writes", within: Arena.timeout) {
+                (try? clone.view().writable) == true
+            }
+            _ = try clone.value("create table made_2_on_clone ()")
+            try untilStandby(has: "made_1_later made_2_on_clone")
+
+            let openings = original.log().ranges(of: "event=open ").count
+            try original.returnPower()
+            try cluster.until("the original is refused", within: Arena.timeout) {
+                try original.command("explain").output.contains("this machine is a copy")
+            }
+            #expect(original.log().ranges(of: "event=open ").count == openings)
+
+            try clone.losePower()
+            try cluster.until("a quorum is forced", within: Arena.timeout) {
+                try original.command("quorum", "force", "--yes", within: Arena.timeout).status == 0
+            }
+            try untilStandby(has: "made_1_later")
+        }
+
         @Test("Clones of all members fence no original", .tags(.slow)) func allMembers() throws {
             let cluster = try Arena.makeCluster(spares: 3, settings: Self.settings)
             try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
@@ -77,7 +118,6 @@ extension RealPostgres {
             let old = Programs(directory: try #require(VersionTests.previous))
             let cluster = try Cluster(Cluster.Options(spares: 3, settings: Self.settings), programs: old)
             try Arena.trial(on: cluster, once: cluster.bearsALoss) { cluster, trial in
-                let standby = cluster.others(than: try cluster.primary())[0]
                 try bootClones(of: cluster.nodes, in: cluster, trial)
                 try cluster.until("every original is fenced", within: Arena.timeout) {
                     cluster.nodes.allSatisfy { $0.log().contains("event=rolled-back ") }
@@ -87,10 +127,15 @@ extension RealPostgres {
                     try node.install(Programs(directory: BuiltPrograms.directory))
                     try node.returnPower()
                 }
+                // A member that was fenced before the leader has discarded its state, and is no member.
+                var fenced: ClusterNode?
                 try cluster.until("explain names the command", within: Arena.timeout) {
-                    try standby.command("explain").output.contains("can't vote")
+                    fenced = try cluster.nodes.last {
+                        try $0.command("explain").output.contains("can't vote")
+                    }
+                    return fenced != nil
                 }
-                _ = try standby.demand(["quorum", "force", "--yes"], within: Arena.timeout)
+                _ = try #require(fenced).demand(["quorum", "force", "--yes"], within: Arena.timeout)
                 try cluster.until(cluster.bearsALoss, within: Arena.timeout)
                 try trial.writesGoOn()
                 try trial.expectNothingLost()

@@ -12,6 +12,15 @@ extension RealPostgres {
             try Session(server.endpoint, within: .seconds(30)).run(sql, within: Arena.timeout)
         }
 
+        /// The members have the source's password for `postgres`.
+        private func values(_ sql: String, in cluster: Cluster) -> [String?] {
+            cluster.nodes.map { node in
+                var endpoint = node.database
+                endpoint.password = PlainPostgres.password
+                return try? node.value(sql, at: endpoint)
+            }
+        }
+
         /// Two standbys of plain PostgreSQL are promoted at one LSN, so their history files are equal. With
         /// `switchesWAL` the cluster's WAL ends with the zeros of a switched segment.
         @Test("A standby cluster does not stream from its source's twin", arguments: [false, true])
@@ -44,9 +53,7 @@ extension RealPostgres {
                 let end = try Session(source.endpoint, within: .seconds(30)).value(
                     "select pg_current_wal_flush_lsn()")
                 try cluster.until("the switch has arrived", within: Arena.timeout) {
-                    try cluster.nodes.allSatisfy {
-                        try $0.value("select pg_last_wal_replay_lsn() >= '\(end ?? "")'") == "t"
-                    }
+                    values("select pg_last_wal_replay_lsn() >= '\(end ?? "")'", in: cluster) == ["t", "t"]
                 }
             }
             try source.kill()
@@ -61,11 +68,12 @@ extension RealPostgres {
                 },
                 within: Arena.timeout)
             #expect(view.source?.streaming == false)
-            #expect(try cluster.nodes.map { try $0.value("table t") } == [source.name, source.name])
+            #expect(values("table t", in: cluster) == [source.name, source.name])
             let leader = try cluster.node(view.leader ?? "")
             try leader.order("reinit", leader.name, within: Arena.timeout)
-            try cluster.untilReplayed(from: twin.endpoint)
-            #expect(try cluster.nodes.map { try $0.value("table t") } == [twin.name, twin.name])
+            try cluster.until("both members have the twin's data", within: Arena.timeout) {
+                values("table t", in: cluster) == [twin.name, twin.name]
+            }
             try cluster.destroy()
         }
 
@@ -94,7 +102,8 @@ extension RealPostgres {
             for site in [first, second] {
                 for node in site.nodes {
                     try node.install(Programs(directory: BuiltPrograms.directory))
-                    try #require(try node.askForReplacement() == [])
+                    try node.kill(.agent)
+                    try node.start()
                     try site.until(site.bearsALoss, seenBy: [node], within: Arena.timeout)
                 }
             }

@@ -8,7 +8,7 @@ struct CloneChecker: Checker {
     let sights: [Sight] = [.message, .write, .event]
 
     mutating func observe(_ seen: Observation, in world: World) -> String? {
-        guard !world.neighbours.isEmpty, !world.options.hasSecondSite, world.refusesClones else { return nil }
+        guard !world.neighbours.isEmpty, !world.options.hasSecondSite else { return nil }
         switch seen {
         case .recorded(let machine, let event) where event.isOf(.rolledBack):
             return "\(machine.id) is fenced as restored to an older state, and was not restored"
