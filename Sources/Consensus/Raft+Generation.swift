@@ -50,6 +50,11 @@ extension Raft {
             tellGeneration(to: sender, after: message)
             return false
         }
+        return adoptsGeneration(of: message, isForsaken: isForsaken)
+    }
+
+    /// Whether this member takes over the later generation that the message comes from.
+    public func adoptsGeneration(of message: Message<Document>, isForsaken: Bool) -> Bool {
         guard let (entry, committed) = message.register,
             Generation(of: entry.version.term) == Generation(of: message.term)
         else { return false }
@@ -84,7 +89,7 @@ extension Raft {
 }
 
 extension Message {
-    var term: Term {
+    public var term: Term {
         switch self {
         case .preVote(let request), .vote(let request): request.term
         case .voteAnswer(let answer): answer.term

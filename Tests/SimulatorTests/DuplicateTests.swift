@@ -112,6 +112,11 @@ import Testing
         cluster.run(for: .seconds(40))
         try #require(cluster.primary == nil && cluster.rule(forcing) == "rolled-back")
         #expect(cluster.explanation(by: forcing)?.blockages.first?.remedy?.contains("quorum force") == true)
+        // One member has started too recently to give up on a leader of its own accord.
+        let late: MemberID = forcing == "c" ? "a" : "c"
+        cluster.crash(late)
+        cluster.boot(late)
+        cluster.run(for: .seconds(2))
         cluster.forceQuorum(at: forcing)
         expectWhole(cluster, within: .seconds(60))
         #expect(cluster.document?.removed.isEmpty == true && cluster.lostWrites == 0)

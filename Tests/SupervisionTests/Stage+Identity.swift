@@ -10,6 +10,8 @@ enum UpstreamWAL: String {
     case twin
     /// The upstream has removed it.
     case gone
+    /// The upstream has less of the same timeline.
+    case behind
     /// The upstream does not answer.
     case silent
 }
@@ -21,7 +23,8 @@ extension Stage {
         var outcome = PostgresOutcome(result: .done, report: postgres)
         switch order {
         case .compareWAL(let plan):
-            let end = Position(timeline: plan.upstream.timeline, lsn: LSN(1 << 40))
+            let lsn = upstreamWAL == .behind ? plan.own.lsn.bytes - 8 : 1 << 40
+            let end = Position(timeline: plan.upstream.timeline, lsn: LSN(lsn))
             outcome.comparison = comparison(of: plan.own, with: history(endingAt: end, knowing: []))
             if outcome.comparison == nil { outcome.result = .failed("no answer") }
         case .surveySource(let plan) where plan.purpose == .partner && !isPartnerSlow:
@@ -45,7 +48,7 @@ extension Stage {
         guard upstreamWAL != .silent else { return nil }
         let mine = history(endingAt: own, knowing: node?.store.data.lostBranches ?? [])
         return WALComparison(own: mine, theirs: theirs) { position in
-            upstreamWAL == .gone ? nil : upstreamWAL == .same || position.timeline < own.timeline
+            upstreamWAL == .gone ? nil : upstreamWAL != .twin || position.timeline < own.timeline
         }
     }
 

@@ -38,7 +38,7 @@ import Testing
 /// - `start … [follows-source] [suspends] [backups=/b] [delay=60s]`; `done source=2:0/500` ends a look at
 ///   the source; `ask demote [dry-run]`, `ask promote [force]`, `postgres primary other-site=0/700`,
 ///   `start … demoted`, `start … follows-source was-demoted`, `done background slots=… synced`
-/// - `wal same|twin|gone|silent` what each later comparison of WAL finds; after `partner slow`,
+/// - `wal same|twin|gone|behind|silent` what each later comparison of WAL finds; after `partner slow`,
 ///   `done source=3:0/500` ends a question to the partner
 /// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name

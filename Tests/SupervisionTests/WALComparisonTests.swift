@@ -36,6 +36,11 @@ import Testing
         #expect(found.shared == at(1, 100) && found.isDifferent && !found.isConfirmed && !found.hasAllOfOwn)
     }
 
+    @Test func aServerThatIsBehindProvesNothingAboutTheRest() {
+        let found = WALComparison(own: history([], end: 200), theirs: history([], end: 150)) { _ in true }
+        #expect(found.isOtherBehind && found.hasAllOfTheirs && !found.hasAllOfOwn)
+    }
+
     @Test func removedWALProvesNothing() {
         let found = WALComparison(own: history([(2, 100)], end: 200), theirs: history([(2, 100)], end: 300)) {
             $0.timeline == 1 ? true : nil

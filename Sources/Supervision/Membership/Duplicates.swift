@@ -49,6 +49,9 @@ extension Node {
         addressAtStart.flatMap { $0.isSamePlace(as: settings.member.peerAddress) ? nil : $0 }
     }
 
+    var isSoleVoter: Bool { document?.voters.all == [me] }
+    private var hearsAnotherMember: Bool { peers.reports.contains { isReachable($0.member) } }
+
     private func resident(for sender: Sender, _ origin: LinkOrigin) -> BootNonce? {
         guard !origin.links.isEmpty, let recorded = document?.member(sender.member)?.peerAddress else {
             return nil
@@ -118,7 +121,10 @@ extension Node {
     /// If an agent with this one's name answers there, this machine is the copy.
     private var addressOfOriginal: PeerAddress? {
         if let original = duplicates.original { return original }
-        return now - startedAt < Node.searchTime ? addressAtStart : hasMoved ? myRecord?.peerAddress : nil
+        // Members that have accepted a sole voter's move would not find their way back to the original.
+        let isAccepted = formerAddress != nil && !hasMoved && isSoleVoter && hearsAnotherMember
+        if now - startedAt < Node.searchTime, !isAccepted { return addressAtStart }
+        return hasMoved ? myRecord?.peerAddress : nil
     }
 
     /// The old machine may be booted after the move. Either machine may have writes then, so neither yields.
@@ -143,7 +149,7 @@ extension Node {
     /// document can't tell a move from a copy. A sole voter records any address by itself, so the verdict
     /// also counts if no member follows it. An open primary gives its members time to connect first.
     mutating func take(_ verdict: DuplicateVerdict) {
-        let isUnfollowed = document?.voters.all == [me] && !peers.reports.contains { isReachable($0.member) }
+        let isUnfollowed = isSoleVoter && !hearsAnotherMember
         guard verdict.nonce == nonce,
             myRecord?.peerAddress.isSamePlace(as: verdict.original) == true
                 || duplicates.original != nil

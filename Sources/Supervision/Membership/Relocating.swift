@@ -20,7 +20,7 @@ extension Node {
     private var listeningTime: Duration { max(raft.timings.promise, .seconds(3)) }
 
     /// A sole voter needs no binding, but the others send their WAL positions to its address on record.
-    fileprivate var isMovedSoleVoter: Bool { hasMoved && document?.voters.all == [me] && needsFreeze }
+    fileprivate var isMovedSoleVoter: Bool { hasMoved && isSoleVoter && needsFreeze }
 
     private var possibleVoters: [MemberID] {
         Set([raft.hard.accepted?.document, document].flatMap { $0?.voters.all ?? [] }).sorted()

@@ -43,7 +43,11 @@ extension Rule {
         applies: { $0.needsProof && !$0.mayActOnNumbers },
         action: { node in
             let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }
-            return .wait(node.sourceWait ?? failure ?? "its WAL has yet to be compared with the upstream's")
+            let doubt =
+                node.rejoin.comparison?.result.isOtherBehind == true
+                ? "its upstream has less WAL on the same timeline, so the two can't be compared yet"
+                : "its WAL has yet to be compared with the upstream's"
+            return .wait(node.sourceWait ?? failure ?? doubt)
         })
 }
 
@@ -92,7 +96,7 @@ extension Node {
     fileprivate var mayActOnNumbers: Bool {
         guard let found = currentComparison else { return false }
         // A source that has removed the WAL refuses the stream, and its error is reported.
-        guard store.data.unproven != nil else { return !found.isDifferent }
+        guard store.data.unproven != nil else { return !found.isDifferent && !found.isOtherBehind }
         return found.isConfirmed && isOfThisHistory(found) && hasDiverged && !found.hasAllOfTheirs
     }
 

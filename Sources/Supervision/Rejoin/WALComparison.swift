@@ -55,6 +55,8 @@ public struct WALComparison: Hashable, Codable, Sendable {
     public var isConfirmed: Bool { shared != nil && !isDifferent }
     /// The other server has all of the local WAL.
     public var hasAllOfOwn: Bool { isConfirmed && shared?.lsn == own.lsn }
+    /// The other server has yet to reach the end of the local WAL, and may write something else up to there.
+    public var isOtherBehind: Bool { theirs.timeline == own.timeline && theirs.lsn < own.lsn }
     /// The local WAL includes all of the other server's.
     public var hasAllOfTheirs: Bool { isConfirmed && shared?.lsn == theirs.lsn }
 }

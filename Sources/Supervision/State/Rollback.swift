@@ -93,11 +93,9 @@ extension Node {
     /// Whether the message brings a generation that began after this member was found to be rolled back, and
     /// that Raft will adopt.
     private func isExcused(by message: Message<ClusterDocument>) -> Bool {
-        guard let verdict = rollback.verdict, case .offer(let term, let entry, _) = message, isForsaken else {
-            return false
-        }
-        return Generation(of: entry.version.term) == Generation(of: term)
-            && Generation(of: verdict.term ?? raft.term) < Generation(of: term)
+        guard let verdict = rollback.verdict else { return false }
+        return raft.adoptsGeneration(of: message, isForsaken: isForsaken)
+            && Generation(of: verdict.term ?? raft.term) < Generation(of: message.term)
     }
 
     /// Whether the member says that it waits because it was rolled back.

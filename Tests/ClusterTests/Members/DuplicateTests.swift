@@ -57,7 +57,7 @@ extension RealPostgres {
         @Test(
             "An old snapshot that boots while its original is down loses no row of the standby", .tags(.slow))
         func soleVoterAfterLoss() throws {
-            let cluster = try Arena.makeCluster(nodes: 2, spares: 1)
+            let cluster = try Arena.makeCluster(nodes: 2, spares: 1, settings: Self.settings)
             defer { _ = try? cluster.destroy() }
             try cluster.start()
             try cluster.until(cluster.isWhole, within: Arena.timeout)
@@ -135,7 +135,9 @@ extension RealPostgres {
                     }
                     return fenced != nil
                 }
-                _ = try #require(fenced).demand(["quorum", "force", "--yes"], within: Arena.timeout)
+                try cluster.until("a quorum is forced", within: Arena.timeout) {
+                    try fenced?.command("quorum", "force", "--yes", within: Arena.timeout).status == 0
+                }
                 try cluster.until(cluster.bearsALoss, within: Arena.timeout)
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
