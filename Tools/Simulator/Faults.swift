@@ -281,7 +281,9 @@ final class Faults {
     private func stop(_ machine: Machine) {
         let delay = spell()
         machine.agent.whenExited { [world] in
-            world.schedule.add(after: delay, for: machine.hardware) { machine.agent.start() }
+            // A stop may outlast the faults, and from their end on every agent must be running.
+            let pause = world.troubles ? delay : .zero
+            world.schedule.add(after: pause, for: machine.hardware) { machine.agent.start() }
         }
         world.ask(.stop, of: machine)
     }
