@@ -40,11 +40,11 @@ struct DebianUpgradeTests {
                 try cluster.waitUntilWhole()
             }
             let findings = try collationFindings(cluster)
-            let indexes = try #require(findings.first { $0.text.contains("need a reindex") }, "\(findings)")
-            #expect(
-                indexes.text.contains("database shop") && indexes.text.hasSuffix(": public.names_name_key"))
             #expect(!findings.contains { $0.text.contains("database postgres") })
-            for finding in [indexes, try #require(findings.first { $0.text.contains("was made with") })] {
+            let alarm = try #require(
+                findings.first { $0.text.contains("since these indexes were built") }, "\(findings)")
+            #expect(alarm.text.contains("in the database shop: public.names_name_key"))
+            for finding in [alarm, try #require(findings.first { $0.text.contains("was made with") })] {
                 let command = try #require(finding.remedy?.split(separator: ": ").last)
                 try first.type("matriarch connect -- -d shop -c '\(command)'")
             }
@@ -89,7 +89,7 @@ struct DebianUpgradeTests {
     private func collationFindings(_ cluster: SystemdCluster) throws -> [Found] {
         let told = try cluster.machines[0].attempt("matriarch doctor --json").output
         return try JSONDecoder().decode([Found].self, from: Data(told.utf8)).filter {
-            $0.subject == "collation"
+            $0.text.contains("collation")
         }
     }
 }

@@ -18,6 +18,8 @@ final class Machine {
     /// No room for WAL: a Postgres that writes any ends.
     var isDiskFull = false
     var unreadiness: [Unreadiness] = []
+    /// See `PostgresReport.areCollationsUnchecked`.
+    var areCollationsUnchecked = false
     /// Set from a fault that no local clock can tell, or one that takes the guard and the agent together,
     /// until Postgres here has stopped being primary: the protocol's promise of a single writer excepts it.
     var isExcused = false

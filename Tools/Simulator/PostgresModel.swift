@@ -355,6 +355,7 @@ final class PostgresModel {
 
     func report() -> PostgresReport {
         var report = PostgresReport(state: state, takenAt: machine.now)
+        report.areCollationsUnchecked = machine.areCollationsUnchecked
         guard let directory else { return report }
         report.systemIdentifier = directory.systemIdentifier
         report.foundingMarker = directory.marker

@@ -4,7 +4,7 @@ import Supervision
 /// What a machine's readiness probe would find. The model's clients get in all the same: the faults steer the
 /// choice of a primary, restarts and switchovers, and the checkers judge those.
 public enum Unreadiness: CaseIterable, Sendable {
-    case replacedPrograms, lostSharedMemory, unloadableRules, brokenSettings
+    case replacedPrograms, lostSharedMemory, unloadableRules, brokenSettings, otherCollations
 
     var fault: ReadinessFault {
         switch self {
@@ -12,6 +12,7 @@ public enum Unreadiness: CaseIterable, Sendable {
         case .lostSharedMemory:
             ReadinessFault(.login, "\(self)", remedy: "", barsClients: true, restartRepairs: true)
         case .unloadableRules: ReadinessFault(.rules, "\(self)", remedy: "", barsClients: true)
+        case .otherCollations: ReadinessFault(.collations, "\(self)", remedy: "")
         case .brokenSettings: ReadinessFault(.start, "\(self)", remedy: "")
         }
     }

@@ -240,6 +240,13 @@ failover_slots = Stage("failover slots", tests=tagged("failoverSlots"), after=AL
 misconfiguration = Stage(
     "misconfiguration", tests=tagged("eachMisconfiguration"), after=ALL_BUILT
 )
+# The other versions run all of PostgresTests.
+version_names = Stage(
+    "version names",
+    tests=("^PostgresTests.(CatalogName|MatchedText|ChangedBehavior|Collation)Tests",),
+    after=ALL_BUILT,
+    share=1,
+)
 crowd = Stage("crowd", after=ALL_BUILT, alone=True, minutes=30)
 # Six nodes need twice the share of three.
 regions = Stage(
@@ -373,7 +380,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             Stage(
                 "slow on Postgres",
                 tests=tagged("slowOnPostgres"),
-                after=ALL_BUILT,
+                after=(*ALL_BUILT, "fetch 18"),
                 share=1,
             ),
         ],
@@ -452,8 +459,12 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             on_major(17, replace(upgrade, tests=tagged("slotUpgrade"), without=())),
         ],
         "14": whole_major(14),
-        "16": [on_major(16, story)],
-        "17": [on_major(17, failover_slots), on_major(17, story)],
+        "16": [on_major(16, story), on_major(16, version_names)],
+        "17": [
+            on_major(17, failover_slots),
+            on_major(17, story),
+            on_major(17, version_names),
+        ],
         "18": [
             on_major(18, misconfiguration),
             on_major(18, failover_slots),

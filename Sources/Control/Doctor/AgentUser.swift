@@ -38,7 +38,8 @@ public struct AgentUser {
             let name = getpwuid(uid).map { String(cString: $0.pointee.pw_name) } ?? "\(uid)"
             return Finding(
                 .alarm, "files", "the agent would not start: \(name) can't read \(what) '\(path)': \(reason)",
-                remedy: "chown \(name) \(path), and let that user enter the directories above it")
+                remedy: "if other services use the file, give \(name) a copy; otherwise: "
+                    + "chown \(name) \(path.shellQuoted), and let that user enter the directories above it")
         }
     }
 

@@ -89,7 +89,7 @@ extension MachineFacts {
         return Finding(
             disk.freeBytes < scarceBytes / 8 ? .alarm : .warning, "disk",
             "\(disk.freeBytes.byteSize) are free for \(disk.setting) (\(disk.path))",
-            remedy: "make room, or move it to a larger disk; all members hold the same data")
+            remedy: Finding.fullDiskRemedy)
     }
 
     private var clock: [Finding] {
@@ -129,7 +129,10 @@ extension MachineFacts {
                 Finding(
                     .warning, "memory",
                     "vm.overcommit_memory is 1: the OOM killer may kill Postgres",
-                    remedy: "sysctl -w vm.overcommit_memory=2, and keep it in /etc/sysctl.d"))
+                    remedy:
+                        "raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well above "
+                        + "Committed_AS, or new processes will fail; then, on a standby first: sysctl "
+                        + "-w vm.overcommit_memory=2, and keep both in /etc/sysctl.d"))
         }
         return found
     }

@@ -91,11 +91,9 @@ struct CopyCheck {
 
     /// Replay of CREATE TABLESPACE sets the link to the origin's path, wherever it led before.
     private func tablespacesInWAL() throws -> [String] {
-        let text = try copy.run("pg_controldata", ["-D", directory], timeout: .seconds(10))
-        let control = try ControlData(parsing: text)
-        guard control.state != .shutDown,
-            let redo = text.firstMatch(of: #/REDO location: +(\S+)/#).flatMap({ LSN(String($0.1)) })
-        else { return [] }
+        let control = try ControlData.read(copy, directory: directory)
+        guard control.state != .shutDown else { return [] }
+        let redo = control.redo
         let (wal, size) = (WALDirectory(directory), control.segmentBytes)
         let segments = try Files.list(wal.path).sorted().compactMap { name in
             WALNames.segment(name, segmentBytes: size).map { (name: name, place: $0) }

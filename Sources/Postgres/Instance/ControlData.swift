@@ -22,6 +22,9 @@ package struct ControlData: Hashable, Sendable {
     /// The minimum recovery point; zero when Postgres was not in recovery.
     var minimumRecovery: Position
     package var segmentBytes: UInt64
+    /// Where replay begins after a crash.
+    package var redo: LSN
+    var properties: DataProperties
     /// Settings of the primary that a standby must not be below, by their names in postgresql.conf.
     package var required: [String: Int]
 
@@ -36,11 +39,30 @@ package struct ControlData: Hashable, Sendable {
 
     package var wasRecovering: Bool { state == .shutDownInRecovery || state == .inRecovery }
 
+    /// - Throws: also when the file is damaged. `pg_controldata` then only warns, prints what it has read,
+    ///   and exits with 0.
     package static func read(_ instance: PostgresInstance, directory: String? = nil) throws -> ControlData {
         let directory = directory ?? instance.dataDirectory
-        return try ControlData(
-            parsing: try instance.run("pg_controldata", ["-D", directory], timeout: .seconds(10)))
+        // A running server rewrites the file in place, so a single read may be torn.
+        for _ in 1...3 {
+            let (exit, output, error) = try ChildProcess.run(
+                instance.program("pg_controldata"), ["-D", directory],
+                environment: PostgresInstance.plainEnvironment, until: .after(.seconds(10)))
+            if !(output + error).contains(checksumWarning) {
+                if exit.isSuccess { return try ControlData(parsing: output) }
+                let said = PostgresInstance.errorLines(error.isEmpty ? output : error)
+                throw PostgresError.refused("pg_controldata", "\(exit): \(said)")
+            }
+            Deadline.pause(.milliseconds(10))
+        }
+        throw PostgresError.refused(
+            "reading the control file \(directory)/global/pg_control",
+            "the file is damaged: its checksum does not match. The tables may be intact, so keep this "
+                + "directory, and see \"The control file is damaged\" in the manual")
     }
+
+    /// A part of the warning of `pg_controldata`, and of the error of the server's own functions.
+    static let checksumWarning = "CRC checksum does not match value stored in"
 
     package init(parsing text: String) throws {
         var fields: [Substring: String] = [:]
@@ -69,7 +91,12 @@ package struct ControlData: Hashable, Sendable {
         minimumRecovery = Position(
             timeline: try value("Min recovery ending loc's timeline") { Timeline($0) },
             lsn: try value("Minimum recovery ending location") { LSN($0) })
-        segmentBytes = try value("Bytes per WAL segment") { UInt64($0) }
+        segmentBytes = try value("Bytes per WAL segment") { text in
+            UInt64(text).flatMap { $0.nonzeroBitCount == 1 && (1 << 20...1 << 30).contains($0) ? $0 : nil }
+        }
+        redo = try value("Latest checkpoint's REDO location") { LSN($0) }
+        properties = DataProperties(
+            ofLocalDataWith: try field("Data page checksum version"), segmentBytes: segmentBytes)
         required = [:]
         for (name, setting) in Self.settingNames {
             required[setting] = try value("\(name) setting"[...]) { Int($0) }

@@ -23,7 +23,8 @@ package enum DataDirectory {
         throw PostgresError.refused(
             "a disk is mounted at data_directory = '\(directory)' itself, so a clone could not "
                 + "replace the directory",
-            "mount the disk at its parent directory, or set data_directory to a directory on the disk")
+            "set data_directory to a directory on the disk; if the member has data, first stop matriarchd "
+                + "and move the files into that directory")
     }
 
     /// The major version that created the data directory.
@@ -39,7 +40,8 @@ package enum DataDirectory {
             throw PostgresError.refused(
                 directory,
                 "it belongs to \(OwnUser.name(of: owner)), Postgres would run as \(OwnUser.name): "
-                    + "chown -R \(OwnUser.name) \(directory)")
+                    + "if data_directory is right and no other server uses it: "
+                    + "chown -R \(OwnUser.name) \(directory.shellQuoted)")
         }
         guard Files.exists(instance.data("PG_VERSION")) else {
             throw PostgresError.refused(

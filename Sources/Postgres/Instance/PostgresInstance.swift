@@ -36,6 +36,8 @@ public struct PostgresInstance: Hashable, Sendable {
     public var backupProgram: String?
     /// Keeps the output of programs that have failed; nil has none kept.
     public var logDirectory: String?
+    /// The path of the `CollationMemory`; nil has nothing remembered.
+    public var collationFile: String?
     /// Tells the cluster secret with which the agent started from any other (`CopyOrigin.mark`).
     public var secretMark: String?
 

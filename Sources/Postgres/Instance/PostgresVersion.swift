@@ -27,6 +27,8 @@ package struct PostgresVersion {
         static let checksumsByDefault = Feature(since: 18)
         /// `pg_upgrade` to this version keeps most of the planner's statistics.
         static let upgradeKeepsStatistics = Feature(since: 18)
+        /// `ANALYZE ONLY` leaves out a table's partitions.
+        static let analyzeOnly = Feature(since: 18)
         /// A physical slot that was invalidated can't be used again.
         static let invalidSlotsStayInvalid = Feature(since: 18)
         /// Logical slots need only `wal_level = replica`.

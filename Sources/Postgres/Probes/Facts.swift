@@ -26,6 +26,7 @@ struct Facts {
     var hasWeakSubscriptions: Bool
     /// A digest of a primary's logical slots; nil when it has none.
     var slotDigest: String?
+    var properties: DataProperties
 
     /// The functions that only a primary answers stand behind `case`: on a standby they are errors.
     static let question = """
@@ -36,7 +37,8 @@ struct Facts {
                w.status, w.sender_host, w.sender_port, w.conninfo, pg_conf_load_time(),
                case when r.recovering then pg_get_wal_replay_pause_state() end,
                exists (\(PrimaryUpkeep.weakSubscriptions)),
-               case when not r.recovering then (\(SlotInventory.slotDigest)) end
+               case when not r.recovering then (\(SlotInventory.slotDigest)) end,
+               current_setting('data_checksums')
         from (select pg_is_in_recovery() as recovering offset 0) r
              cross join lateral
                  (select case when not r.recovering then pg_current_wal_flush_lsn() end as lsn offset 0) p
@@ -46,7 +48,7 @@ struct Facts {
         """
 
     init?(_ rows: Connection.Rows) {
-        guard let row = rows.first, row.count == 18, let segmentBytes = row[8].flatMap({ UInt64($0) }),
+        guard let row = rows.first, row.count == 19, let segmentBytes = row[8].flatMap({ UInt64($0) }),
             let recoveryTimeline = row[9].flatMap({ Timeline($0) })
         else { return nil }
         isRecovering = row[0] == "t"
@@ -65,6 +67,7 @@ struct Facts {
         replayState = row[15]
         hasWeakSubscriptions = row[16] == "t"
         slotDigest = row[17]
+        properties = DataProperties(ofLocalDataWith: row[18], segmentBytes: segmentBytes)
         if row[10] == "streaming" {
             stream = ("\(row[11] ?? ""):\(row[12] ?? "")", row[13] ?? "")
         }

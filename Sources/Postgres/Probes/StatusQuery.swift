@@ -76,6 +76,7 @@ final class StatusQuery {
         if report?.state != .absent, ReplayPause(instance: instance).isMarked {
             report?.isReplayPaused = true
         }
+        report?.areCollationsUnchecked = CollationMemory(instance: instance).isOutdated
         report?.takenAt = began
         return report
     }
@@ -92,6 +93,7 @@ final class StatusQuery {
         do {
             return remember(try ask(postmaster))
         } catch {
+            if let session, let error = error as? PostgresError { rewriteControlFile(after: error, session) }
             if (error as? PostgresError)?.kind == .timedOut, session?.isBorrowed == false {
                 lateSession = session
             }
@@ -102,6 +104,17 @@ final class StatusQuery {
             answerWarning.log("the result of the status query can't be parsed", [("error", "\(error)")])
             return remember(running(.starting, postmaster))
         }
+    }
+
+    /// A running server has the content of its control file in memory, and writes the file at each
+    /// checkpoint. If the server were killed for failing the status query, the damage would be permanent.
+    private func rewriteControlFile(after error: PostgresError, _ session: Connection) {
+        guard error.message.contains(ControlData.checksumWarning) else { return }
+        var fields: [(String, String)] = []
+        do { _ = try session.command("checkpoint", until: .after(Self.budget)) } catch {
+            fields = [("error", "\(error)")]
+        }
+        filesWarning.log("the control file is damaged, so a checkpoint is made to rewrite it", fields)
     }
 
     /// Reuses the postmaster of the last query while that process lives. No other can start in its directory,
@@ -162,7 +175,7 @@ final class StatusQuery {
         }
         var report = PostgresReport(state: facts.isRecovering ? .standby : .primary, takenAt: Self.now)
         report.systemIdentifier = facts.systemIdentifier
-        report.version = facts.version
+        (report.version, report.properties) = (facts.version, facts.properties)
         describe(postmaster, &report)
         version = facts.version
         report.foundingMarker = bootstrapMarker
@@ -335,7 +348,9 @@ final class StatusQuery {
         let since = unansweredSince ?? BootClock.now()
         unansweredSince = since
         guard since.elapsed >= Self.timeout else { return nil }
-        if case .server(let state) = error.kind, !state.isOfTheServer, !error.isDamage {
+        if case .server(let state) = error.kind,
+            !state.isOfTheServer && !error.isDamage || error.message.contains(ControlData.checksumWarning)
+        {
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             return remember(running(roleOnDisk, postmaster, error))
         }
@@ -383,7 +398,8 @@ final class StatusQuery {
         if let error, error.state != nil { report.error = error.message }
         report.gate = gateState(postmaster)
         describe(postmaster, &report)
-        report.systemIdentifier = (try? controlData())?.systemIdentifier
+        let control = try? controlData()
+        (report.systemIdentifier, report.properties) = (control?.systemIdentifier, control?.properties)
         report.version = version
         report.foundingMarker = bootstrapMarker
         return report
@@ -408,7 +424,7 @@ final class StatusQuery {
         do {
             try checkOnce()
             let control = try controlData()
-            report.systemIdentifier = control.systemIdentifier
+            (report.systemIdentifier, report.properties) = (control.systemIdentifier, control.properties)
             report.settled = try control.end(of: instance.dataDirectory)
             report.position = report.settled ?? control.position
             report.replayed = report.position?.lsn

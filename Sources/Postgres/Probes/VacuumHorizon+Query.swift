@@ -9,12 +9,13 @@ extension VacuumHorizon {
               from pg_database where datconnlimit <> -2) ages
         left join (
             select greatest(age(xmin), age(catalog_xmin)), 'the replication slot ' || slot_name,
-                   format('have its consumer catch up, or: select pg_drop_replication_slot(%L)', slot_name),
+                   format('have its consumer catch up. Only if the consumer is gone for good: '
+                          || 'select pg_drop_replication_slot(%L)', slot_name),
                    case when not active then slot_name::text end
             from pg_get_replication_slots()
             union all
             select age(transaction), format('the prepared transaction %L', gid),
-                   format('in its database: commit prepared %L, or rollback prepared %1$L', gid), null
+                   \(HealthQuestion.preparedRemedy), null
             from pg_prepared_xact()
             union all
             select greatest(age(backend_xid), age(backend_xmin)), 'the transaction of process ' || pid,

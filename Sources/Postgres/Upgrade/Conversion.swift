@@ -12,13 +12,15 @@ struct Conversion {
     private var roleFile: String { files.place.directory + "/role" }
     /// Exists if the old version archives its WAL.
     private var archiveMarker: String { files.place.directory + "/archives" }
+    /// Has a line for each `UpgradeOutput.watchedIndex`.
+    private var watchedIndexesFile: String { files.place.directory + "/watched-indexes" }
 
     /// Runs beside the running primary. The checkpoint at its end keeps the stop short.
     func prepare() throws {
         if try files.record(of: plan)?.stage.step == .prepared { return }
         let control = try ControlData.read(instance)
         var record = try files.begin(plan, on: control, needing: UpgradeCheck.programs)
-        let source = try UpgradeSource(of: instance)
+        let source = try UpgradeSource(of: instance, upgradingTo: plan.programs.major)
         if let obstacle = source.refusals.first(where: { $0.severity == .alarm }) {
             throw PostgresError.refused(obstacle.text, obstacle.remedy ?? "")
         }
@@ -31,8 +33,39 @@ struct Conversion {
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
         if source.archives { try Files.replaceDurably(archiveMarker, []) }
+        try recordStateBeforeUpgrade()
         try PrepareStop(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
+    }
+
+    /// Stores in the data what the readiness probe needs in order to find the work that the upgrade leaves.
+    private func recordStateBeforeUpgrade() throws {
+        let session = try context.openSession()
+        var check = CollationCheck()
+        if let gap = try check.survey(session, at: instance, until: .never) {
+            throw PostgresError.refused("recording the collations", gap)
+        }
+        let deadline = Deadline.after(UpgradeSource.queryTimeout)
+        if try RoleSetting.upgradedFrom.read(by: session, until: deadline) == nil {
+            try RoleSetting.upgradedFrom.write("\(session.version.major)", by: session, until: deadline)
+        }
+        let watched = try instance.databases(session, until: deadline).flatMap { database in
+            let session = try Connection.open(
+                instance.localParameters, inOneOf: [database.name], until: .after(.seconds(15)))
+            return try CollationCatalog(session: session, timeout: UpgradeSource.queryTimeout)
+                .indexesThatRelyOnCase().map { UpgradeOutput.watchedIndex($0, in: database.name) + "\n" }
+        }
+        try Files.replaceDurably(watchedIndexesFile, Array(watched.joined().utf8))
+    }
+
+    private func keep(_ output: UpgradeOutput) throws {
+        let notes = UpgradeNotes(instance, major: plan.programs.major)
+        try files.keep(warnings: try output.keep(in: notes))
+        // An agent of an earlier release may have prepared this upgrade.
+        let watched =
+            Files.exists(watchedIndexesFile) ? try Files.readText(watchedIndexesFile, limit: 1 << 30) : ""
+        let indexes = Set(watched.split(separator: "\n").map(String.init))
+        try notes.leaveToOperator(output.unwatchedWarnings(watchedIndexes: indexes))
     }
 
     /// Of the member's own settings the old server reads only `postgresql.auto.conf`. It trusts its private
@@ -65,8 +98,10 @@ struct Conversion {
         let control = try ControlData.read(instance)
         let new = try newCluster(record, as: Files.readText(roleFile))
         try files.advance(&record, to: .converting)
-        let failure = try new.upgrade(from: files.oldSettings, of: instance, context.cancellation)
-        if let failure { throw PostgresError.refused("pg_upgrade fails", failure) }
+        switch try new.upgrade(from: files.oldSettings, of: instance, context.cancellation) {
+        case .failed(let failure): throw PostgresError.refused("pg_upgrade fails", failure)
+        case .succeeded(let output): try keep(output)
+        }
         record.stage.system = try ControlData.read(new.instance).systemIdentifier
         try CatalogArchive(files: files, major: plan.programs.major).pack(after: control)
         try files.flush()

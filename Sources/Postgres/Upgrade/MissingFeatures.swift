@@ -30,7 +30,7 @@ struct MissingFeatures {
                 .alarm, "extensions",
                 "\(name) lacks the extension \(lacking), which is used in "
                     + databases.joined(separator: ", "),
-                remedy: "install it for \(name) on this member, or drop it")
+                remedy: "install it for \(name) on this member; dropping it would delete its data")
         }
     }
 
@@ -70,7 +70,10 @@ struct MissingFeatures {
         guard old.has(.upgradeKeepsLogicalReplication) else {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
-        let remedy = "pg_upgrade refuses that, so drop all but \(limit); \(raise); then create them again"
+        let remedy =
+            "pg_upgrade refuses more than \(limit). For the others, stop writes on their publishers, let "
+            + "them catch up, and drop them; \(raise); create them again with copy_data = false; only "
+            + "then resume the writes"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
     }
 

@@ -92,24 +92,32 @@ struct ScratchCluster {
         return said
     }
 
+    enum Outcome {
+        case succeeded(UpgradeOutput)
+        case failed(String)
+    }
+
     /// Runs `pg_upgrade --link` into this cluster, without a flush. It takes as long as the schema needs.
     ///
     /// - Parameters:
     ///   - old: the old data directory, or a directory with its settings.
     ///   - member: the Postgres with the old programs.
-    /// - Returns: why it failed; nil when it succeeded.
     func upgrade(from old: String, of member: PostgresInstance, _ cancellation: Cancellation? = nil) throws
-        -> String?
+        -> Outcome
     {
         let (programs, options) = (member.binDirectory, SessionOptions.ofUpgrade(from: member.version))
         let (isSuccess, said) = try instance.attempt(
             "pg_upgrade",
             [
-                "--link", "--no-sync", "--jobs=\(Self.jobs)", "--username=\(instance.adminRole)",
+                "--link", "--no-sync", "--retain", "--jobs=\(Self.jobs)", "--username=\(instance.adminRole)",
                 "--socketdir=\(instance.socketDirectory)", "--old-bindir=\(programs)", "--old-datadir=\(old)",
                 "--new-bindir=\(instance.binDirectory)", "--new-datadir=\(instance.dataDirectory)",
             ], options: options, within: nil, cancellation)
-        return isSuccess ? nil : try upgradeFailure(said)
+        guard isSuccess else { return .failed(try upgradeFailure(said)) }
+        // Without `--retain`, pg_upgrade would delete the files that its warnings name.
+        let output = try UpgradeOutput(said, in: place)
+        try Files.removeTree(instance.data("pg_upgrade_output.d"))
+        return .succeeded(output)
     }
 
     static let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)

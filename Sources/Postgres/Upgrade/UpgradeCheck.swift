@@ -85,7 +85,7 @@ public struct UpgradeCheck: Sendable {
         throws
     {
         let programs = try newPrograms(of: major, in: directory)
-        let source = try readSource()
+        let source = try readSource(upgradingTo: major)
         if rehearses { report.findings += try source.refusals + archiveRefusals(source) }
         try removeLeftovers()
         try checkRoom(for: source)
@@ -101,9 +101,11 @@ public struct UpgradeCheck: Sendable {
     }
 
     /// Tries for a while, because a standby restarts by itself to load slot copies or to raise settings.
-    private func readSource() throws -> UpgradeSource {
-        try Wait.run(.seconds(15), every: .milliseconds(500)) { _ in try? UpgradeSource(of: instance) }
-            ?? UpgradeSource(of: instance)
+    private func readSource(upgradingTo major: Int) throws -> UpgradeSource {
+        try Wait.run(.seconds(15), every: .milliseconds(500)) { _ in
+            try? UpgradeSource(of: instance, upgradingTo: major)
+        }
+            ?? UpgradeSource(of: instance, upgradingTo: major)
     }
 
     private func newPrograms(of major: Int, in directory: String?) throws -> String {

@@ -22,6 +22,8 @@ struct UpgradeFiles {
     /// What the primary has packed for the standbys, or what a standby has fetched.
     var catalogArchive: String { place.directory + "/parcel" }
     private var recordFile: String { place.directory + "/stage" }
+    /// Has a line for each warning of pg_upgrade.
+    private var warningsFile: String { place.directory + "/warnings" }
 
     /// Nil when there is none.
     func record() throws -> Record? {
@@ -31,10 +33,21 @@ struct UpgradeFiles {
             let former = UInt64(lines[4])
         else {
             throw PostgresError.refused(
-                "reading \(recordFile)", "it is damaged: remove its directory, then `matriarch reinit`")
+                "reading \(recordFile)",
+                "it is damaged. Its directory may hold the only upgraded data, so keep it. If another "
+                    + "member is the primary, move the directory aside, then run `matriarch reinit`")
         }
-        let stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
+        var stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
+        if step == .converted, Files.exists(warningsFile) {
+            stage.warnings = try Files.readText(warningsFile).split(separator: "\n").map(String.init)
+        }
         return Record(stage: stage, formerSystem: former, programs: lines[5])
+    }
+
+    /// Makes the warnings part of the stage `converted`.
+    func keep(warnings: [String]) throws {
+        guard !warnings.isEmpty else { return }
+        try Files.replaceDurably(warningsFile, Array(warnings.map { $0 + "\n" }.joined().utf8))
     }
 
     /// Nil when the files are another upgrade's.

@@ -11,14 +11,18 @@ struct UpgradeRefusals {
         let prepared = try found(
             "select gid from pg_prepared_xacts",
             .alarm, "transactions", "pg_upgrade refuses prepared transactions",
-            remedy: "commit them or roll them back")
+            remedy:
+                "let their transaction manager finish them; do it by hand only if you know what the other "
+                + "participants did")
         let closed = try found(
             """
             select datname from pg_database
             where datname <> 'template0' and (not datallowconn or datconnlimit = -2)
             """,
             .alarm, "databases", "pg_upgrade refuses databases that allow no connections",
-            remedy: "allow connections, or drop them")
+            remedy:
+                "run ALTER DATABASE … ALLOW_CONNECTIONS true; if PostgreSQL calls a database invalid, "
+                + "finish its interrupted DROP DATABASE")
         let barred = try found(
             "select rolname from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)",
             .alarm, "roles", "pg_upgrade must log in as the superuser that initdb made",
@@ -52,18 +56,22 @@ struct UpgradeRefusals {
                 .warning, "slots",
                 "pg_upgrade fails if a logical slot has changes left at the stop, and these have no "
                     + "consumer",
-                remedy: "connect their consumers, or drop them")
+                remedy: "connect their consumers; drop a slot only if its consumer is gone for good")
         }
         let subscriptions = try found(
             "select subname from pg_subscription",
             .warning, "subscriptions",
             "pg_upgrade keeps no progress of subscriptions of a version before 17",
-            remedy: "let them catch up and stop the publishers' writes first; afterwards enable them and "
-                + "refresh their publications with copy_data = false")
+            remedy:
+                "stop the publishers' writes, and let the subscriptions catch up; after the upgrade, enable "
+                + "them and refresh their publications with copy_data = false; only then resume the "
+                + "writes")
         let slots = try found(
             "select slot_name from pg_replication_slots where slot_type = 'logical'",
             .warning, "slots", "pg_upgrade keeps no logical slots of a version before 17",
-            remedy: "let their consumers catch up first, and create the slots again afterwards")
+            remedy:
+                "stop the applications' writes, and let the consumers catch up; after the upgrade, create "
+                + "the slots again before writes resume, or the consumers miss changes")
         return subscriptions + slots
     }
 

@@ -13,8 +13,17 @@ struct UpgradeRehearsal {
         let old = try ScratchCluster("old", beside: instance, programs: instance.binDirectory, like: source)
         report.findings += try copySchema(to: old)
         let began = BootClock.now()
-        if let failure = try new.upgrade(from: old.instance.dataDirectory, of: instance) {
+        switch try new.upgrade(from: old.instance.dataDirectory, of: instance) {
+        case .failed(let failure):
             return report.findings.append(Finding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
+        case .succeeded(let output):
+            let notes = UpgradeNotes(instance, major: new.instance.version.major, isRehearsal: true)
+            report.findings += try output.keep(in: notes).map {
+                Finding(
+                    .warning, "pg_upgrade", "pg_upgrade says: \($0)",
+                    remedy:
+                        "deal with that after the upgrade; `matriarch status` then shows what is left to do")
+            }
         }
         let converted = BootClock.now()
         // With no rows, nearly all files are catalogs. A standby needs about as long again to unpack them.

@@ -26,7 +26,7 @@ struct UpgradeSource {
     /// What is in use here and gone from 19 on, each with its remedy.
     let legacies: [(use: String, remedy: String)]
     /// What a copy of the schema does not show.
-    let refusals: [Finding]
+    private(set) var refusals: [Finding]
     /// The databases that use each extension.
     private(set) var extensions: [String: [String]] = [:]
     private(set) var catalogBytes: UInt64 = 0
@@ -54,7 +54,7 @@ struct UpgradeSource {
         order by place, name
         """
 
-    init(of instance: PostgresInstance) throws {
+    init(of instance: PostgresInstance, upgradingTo major: Int) throws {
         let session = try instance.openSession(until: .after(.seconds(5)))
         func rows(_ question: String) throws -> [[String]] { try Self.rows(question, by: session) }
         firstRole = try rows("select rolname from pg_roles where oid = 10").joined().joined()
@@ -96,20 +96,25 @@ struct UpgradeSource {
         libraries = try rows(Self.librariesQuestion).map { ($0[0], $0[1], $0[2]) }
         legacies = try rows(Self.legaciesQuestion).map { ($0[0], $0[1]) }
         subscriptions = try rows("select subname from pg_subscription").count
-        refusals = try UpgradeRefusals(session: session).all()
+        refusals =
+            try UpgradeRefusals(session: session).all()
+            + VersionChange.findings(of: .server, to: major, by: session)
         for name in try rows("select datname from pg_database where datallowconn and datconnlimit <> -2")
             .joined().sorted()
         {
-            try visit(name, of: instance)
+            try visit(name, of: instance, upgradingTo: major)
         }
     }
 
-    private mutating func visit(_ database: String, of instance: PostgresInstance) throws {
+    private mutating func visit(_ database: String, of instance: PostgresInstance, upgradingTo major: Int)
+        throws
+    {
         let session = try Connection.open(
             instance.localParameters, inOneOf: [database], until: .after(.seconds(5)))
         for name in try Self.rows("select extname from pg_extension", by: session).joined() {
             extensions[name, default: []].append(database)
         }
+        refusals += try VersionChange.findings(of: .database, to: major, by: session)
         let size = try Self.rows(
             """
             select sum(pg_total_relation_size(oid)) from pg_class where relkind = 'r' and not relisshared

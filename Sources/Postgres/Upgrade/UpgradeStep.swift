@@ -40,7 +40,12 @@ struct UpgradeStep {
         try Files.replaceDurably(files.newData + "/standby.signal", [])
         var new = instance
         new.binDirectory = record.programs
-        record.stage.system = try ControlData.read(new, directory: files.newData).systemIdentifier
+        let converted = try ControlData.read(new, directory: files.newData)
+        // The control file is the primary's, and the tables are this member's own.
+        if let difference = control.properties.differences(from: converted.properties).first {
+            throw Impossible(difference.text(on: "this member", and: member.name))
+        }
+        record.stage.system = converted.systemIdentifier
         try Files.removeTree(files.catalogArchive)
         try files.flush()
         try files.advance(&record, to: .relinked)
@@ -113,21 +118,7 @@ struct UpgradeStep {
             try other.get()
         }
         if analyzes, context.verified.analyzedUpgrade != plan.id {
-            let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []
-            let server = "--maintenance-db=\(instance.localParameters.asConnectionString)"
-            // Clients are back already, and keep half of the cores.
-            let pace = ["--jobs=\(ScratchCluster.jobs / 2)", "--echo"]
-            var statements = 0
-            let (isSuccess, said) = try instance.attempt(
-                "vacuumdb", ["--all", "--analyze-in-stages", "--no-password", server] + kept + pace,
-                within: nil, context.cancellation
-            ) { [tell = context.tell] output in
-                statements += output.count { $0 == UInt8(ascii: ";") }
-                tell(.progress("vacuumdb has run \(statements) statements"))
-            }
-            guard isSuccess else {
-                throw PostgresError.refused("vacuumdb", instance.cause(ofFailed: "vacuumdb", saying: said))
-            }
+            try UpgradeStatistics(context: context).gather()
             context.verified.note(analyzedUpgrade: plan.id)
         }
         try repository.get()

@@ -107,7 +107,8 @@ extension Node {
     }
 
     /// The freshest member that may lead. If that member is not ready or has much WAL to replay, it yields to
-    /// one of higher merit that lacks no more WAL than can be fetched quickly.
+    /// one of higher merit that lacks no more WAL than can be fetched quickly. A member that would corrupt
+    /// indexes yields however much WAL the other must fetch.
     private func successor(
         among able: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> (member: MemberID, position: Position)? {
@@ -115,9 +116,10 @@ extension Node {
             !document.isUnopenedTip(first.position, of: first.member)
         else { return freshest(able, document) }
         let canFetch = isPulling || !promotion.pulled.contains(first.member)
+        let mostLack = mayMisreadData(first.member) ? .max : document.maximumLagOnFailover
         let near = able.filter { _, position in
             let lack = position.lsn.behind(first.position.lsn)
-            return position == first.position || (canFetch && lack <= document.maximumLagOnFailover)
+            return position == first.position || (canFetch && lack <= mostLack)
         }
         // The target of a switchover was chosen with its readiness known. Only the target itself insists on
         // fetching what it lacks, since one of release 0.4 would pass the term back.

@@ -22,7 +22,8 @@ extension DataState {
 
 extension Node {
     func merit(of member: MemberID) -> Merit {
-        Merit(grade: grade(of: member), replayRank: replayRank(of: member))
+        let limit: Readiness.Grade = areCollationsUnchecked(on: member) ? .unchecked : .ready
+        return Merit(grade: min(grade(of: member), limit), replayRank: replayRank(of: member))
     }
 
     /// Why this member may not lead now; nil when it may.

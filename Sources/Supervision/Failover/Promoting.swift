@@ -73,7 +73,7 @@ extension Rule {
         action: { node in
             guard case .promote(let member) = node.chooseFreshest() else { return .wait(nil) }
             let merit = node.hasMuchToReplay(node.me) ? "can write sooner" : "has more WAL"
-            let isReadier = node.grade(of: member) > node.readiness.grade
+            let isReadier = node.merit(of: member).grade > node.merit(of: node.me).grade
             return .release(to: member, isReadier ? "\(node.me) is not ready" : "\(member) \(merit)")
         })
 

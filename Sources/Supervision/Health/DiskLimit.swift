@@ -121,7 +121,7 @@ extension Node {
         if disk.isShortOfInodes {
             return
                 "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, \(disk.freeInodes) are "
-                + "free: remove files there (`du --inodes` finds them)"
+                + "free: \(Finding.fullDiskRemedy)"
         }
         var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes.byteSize) are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {

@@ -55,8 +55,8 @@ extension Rule {
 
 extension Node {
     static let fullDiskAdvice =
-        ". Enlarge the disk, or drop data on the primary: a standby that is neither delayed "
-        + "nor paused is then cloned again"
+        ". Enlarge the disk. If the primary's data becomes small enough to fit, a standby that is neither "
+        + "delayed nor paused is cloned again"
 
     /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
     var hasFullDisk: Bool {

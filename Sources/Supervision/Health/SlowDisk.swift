@@ -13,7 +13,7 @@ extension Node {
         guard let own = health.report?.syncMilliseconds else { return nil }
         let judged = health.slowDiskSince == nil ? own : own * 2
         guard judged >= Node.slowSyncMilliseconds, isOpen else { return nil }
-        let disks = successors.compactMap { member in
+        let disks = successors.filter { !mayMisreadData($0) }.compactMap { member in
             report(of: member)?.report.syncMilliseconds.map { (member: member, theirs: $0, own: own) }
         }
         return disks.filter { $0.theirs <= judged / Node.slowDiskRatio }.min { $0.theirs < $1.theirs }

@@ -26,6 +26,11 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var state: State
     public var takenAt: Instant
     public var systemIdentifier: UInt64?
+    /// Nil while neither Postgres nor its control file has been read.
+    public var properties: DataProperties?
+    /// The check `collations` last failed on this machine, or the libraries have changed since it passed.
+    /// This is known before Postgres starts, so a failover can use it while the readiness probe rests.
+    public var areCollationsUnchecked = false
     /// Set when the data directory can't be used: another major version, another owner, torn files.
     public var unusable: String?
     /// A rewind of the data directory was interrupted: it must not be started, only replaced.

@@ -3,11 +3,12 @@ public import Consensus
 /// What a member tries in order to know that it is ready (protocol: Readiness).
 public enum ReadinessCheck: String, CaseIterable, Sendable {
     case login, tls, rules, libraries, writes, programs, start, space, proxy, replication, checksums
+    case collations
     // See `PrimaryDuties`.
     case archive, slots, subscriptions, hook
     case secondArchive = "second-archive"
     // The node concludes these from what it knows.
-    case postgres, state, agent, role, replay
+    case postgres, state, agent, role, replay, architecture
     /// The agent would start again with its settings, and the machine has the member's address.
     case settings
     /// The running Postgres has not been tried yet.
@@ -77,6 +78,26 @@ public struct ReadinessPlan: Hashable, Sendable {
     var idleStandbys: [MemberID] = []
 }
 
+/// Something that an operator still has to do, and that does not make a member unready.
+public struct RemainingWork: Hashable, Sendable {
+    public enum Kind: String, Sendable {
+        /// Indexes were built with other collations than those that the primary has now.
+        case reindex
+        /// Extensions are still at the versions from before a major upgrade.
+        case extensionUpdates = "extensions"
+        /// pg_upgrade has warned of something that the agent can't check.
+        case upgradeWarnings = "warnings"
+    }
+
+    public let kind: Kind
+    public let cause: String
+    public let remedy: String
+
+    public init(_ kind: Kind, _ cause: String, remedy: String) {
+        (self.kind, self.cause, self.remedy) = (kind, cause, remedy)
+    }
+}
+
 /// The result of one round of the readiness probe.
 public struct ReadinessReport: Sendable {
     /// When the round began.
@@ -91,6 +112,7 @@ public struct ReadinessReport: Sendable {
     public var workingSources: [MemberID] = []
     /// Some of the files with damaged pages, each as its database's directory and its name.
     public var damagedFiles: [String] = []
+    public var remainingWork: [RemainingWork] = []
 
     /// The time between two rounds while nothing changes.
     public static let interval = Duration.seconds(45)

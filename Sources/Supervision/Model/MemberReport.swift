@@ -88,6 +88,10 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var isProven: Bool?
     /// Why the member is not ready; nil when no proof has failed.
     public var notReady: [ReadinessFault]?
+    /// What must be equal on all members; nil without data, and from an agent before release 0.6.
+    public var properties: DataProperties?
+    /// See `PostgresReport.areCollationsUnchecked`.
+    public var areCollationsUnchecked: Bool?
     public var failedSources: [FailedSource]?
     /// No replication connection of this member works, so `failedSources` says nothing of those members.
     public var reachesNoSource: Bool?

@@ -36,7 +36,10 @@ extension StatusReport {
         let full = readOnly.map {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
-                remedy: "enlarge the disks, or drop data by `matriarch connect`")
+                remedy:
+                    "enlarge the disks. If WAL fills them, repair the archive or the slot's consumer. "
+                    + "Tables that you no longer need can be dropped with `matriarch connect`; DELETE "
+                    + "frees no space")
         }
         return [isInService ? nil : outage, full].compactMap { $0 }
     }

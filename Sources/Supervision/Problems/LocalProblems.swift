@@ -12,7 +12,7 @@ extension Node {
             if let cause { found.append(.alarm(kind, of: me.name, "\(me): \(cause)", remedy: remedy())) }
         }
         let log = "repair what the error names; `journalctl -u matriarch-guard` there has the server log"
-        let room = "enlarge that disk, or free space on it"
+        let room = Finding.fullDiskRemedy
         add(
             .dataUnusable, foreignSystem ?? postgres.report?.unusable,
             foreignSystem == nil
@@ -39,7 +39,8 @@ extension Node {
             if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
         }
         if let splitBrain { found.append(splitBrain) }
-        found += duplicateProblems
+        found += duplicateProblems + remainingWorkProblems
+        if let differenceProblem { found.append(differenceProblem) }
         if let stalledChecks { found.append(stalledChecks) }
         if let stalledStop { found.append(stalledStop) }
         if let stuckWrites { found.append(stuckWrites) }

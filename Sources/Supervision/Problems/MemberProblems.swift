@@ -21,7 +21,8 @@ extension StatusReport {
         if member.plannedWork == .stop {
             problem = .alarm(
                 .memberStopped, of: name, "\(name) was shut down, and has not come back",
-                remedy: "on \(name): systemctl start matriarchd; or: matriarch member remove \(name)")
+                remedy: "on \(name): systemctl start matriarchd; if it is gone for good: "
+                    + "matriarch member remove \(name)")
         }
         // No other member depends on a proxy member.
         if member.role == .proxy || member.plannedWork == .stop { problem.severity = .warning }
@@ -52,6 +53,7 @@ extension StatusReport {
         if member.pendingRestart {
             let names = member.pendingSettings.joined(separator: ", ")
             warn(.restartPending, ": restart pending for \(names)", "restart")
+            if name == primary { found[found.count - 1].remedy += " (this interrupts the clients)" }
         }
         if !member.unprotectedSlots.isEmpty {
             let names = member.unprotectedSlots.joined(separator: ", ")

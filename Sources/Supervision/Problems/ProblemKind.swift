@@ -25,6 +25,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case sourceFails = "source-fails"
     case workStalled = "work-stalled"
     case certificate = "certificate"
+    case reindexNeeded = "reindex-needed"
+    case memberDiffers = "member-differs"
     case notReady = "not-ready"
     case cutOff = "cut-off"
     case memberDown = "member-down"
@@ -46,6 +48,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case lag = "lag"
     case slotsUnprotected = "slots-unprotected"
     case restartPending = "restart-pending"
+    case upgradeWork = "upgrade-work"
     case paused = "paused"
     case fewVoters = "few-voters"
     case tagUnfollowed = "tag-unfollowed"
@@ -93,6 +96,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
             (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
         case .sourceFails: (.streamsAgain, "the cluster follows the source again")
         case .workStalled: (.workGoesOn, "no work stands still on \(subject) any more")
+        case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
+        case .memberDiffers: (.resolved, "\(subject) no longer differs from the primary")
         case .notReady: (.readyAgain, "\(subject) is ready again")
         case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
         case .writesStuck: (.writesAgain, "writes commit again")

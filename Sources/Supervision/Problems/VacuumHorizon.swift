@@ -50,7 +50,9 @@ public struct VacuumHorizon: Hashable, Sendable {
             var problem = Problem.alarm(
                 .vacuumHeld, part: holder.idleSlot ?? holder.name,
                 "\(holder.name) has held back vacuum on the primary for \(holder.age) transactions",
-                remedy: member.map { "bring \($0) back, or: matriarch member remove \($0)" } ?? holder.remedy)
+                remedy: member.map {
+                    "bring \($0) back; if it is gone for good: matriarch member remove \($0)"
+                } ?? holder.remedy)
             problem.absentees = member.map { [$0] }
             if !blockers.contains(holder) { (problem.severity, problem.delay) = (.warning, nil) }
             return problem

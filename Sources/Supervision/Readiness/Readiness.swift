@@ -5,15 +5,24 @@ import Consensus
 struct Readiness: Sendable {
     /// How well a member would do as primary. A higher grade is always preferred.
     enum Grade: Comparable, Sendable {
-        case barsClients, damaged, notReady, ready
+        case barsClients, misreadsData, damaged
+        /// See `PostgresReport.areCollationsUnchecked`. Only `Merit` has this grade, because it is no fault.
+        case unchecked
+        case notReady, ready
 
         init(_ faults: [ReadinessFault]?) {
             guard let faults, !faults.isEmpty else {
                 self = .ready
                 return
             }
-            let otherwise: Grade = faults.contains { $0.isOf(.checksums) } ? .damaged : .notReady
-            self = faults.contains { $0.barsClients == true } ? .barsClients : otherwise
+            self =
+                if faults.contains(where: { $0.barsClients == true }) {
+                    .barsClients
+                } else if faults.contains(where: \.misreadsData) {
+                    .misreadsData
+                } else {
+                    faults.contains { $0.isOf(.checksums) } ? .damaged : .notReady
+                }
         }
     }
 
@@ -31,6 +40,8 @@ struct Readiness: Sendable {
     /// The last round's faults. Those that no restart repairs are kept while Postgres restarts. Nil until
     /// the probe has reported.
     private(set) var found: [ReadinessFault]?
+    /// The last round's findings for the operator. They are kept while Postgres restarts.
+    private(set) var remainingWork: [RemainingWork] = []
     /// Why the member is not ready: its own faults, and what the others have found of it.
     private(set) var verdict: [ReadinessFault] = []
     private(set) var changedAt: Instant?
@@ -67,7 +78,7 @@ struct Readiness: Sendable {
     /// A round that began before Postgres ended says nothing of the next one.
     mutating func reported(_ new: ReadinessReport) {
         if let interruptedAt, new.takenAt <= interruptedAt { return }
-        (report, found) = (new, new.faults)
+        (report, found, remainingWork) = (new, new.faults, new.remainingWork)
     }
 
     mutating func postgresDied(at now: Instant) {

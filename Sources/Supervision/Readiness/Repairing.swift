@@ -65,6 +65,8 @@ extension Node {
         return successors.first { successor in
             // A successor that lets clients in is better than a primary that does not.
             let isBetter = grade(of: successor) == .ready || grade(of: successor) > readiness.grade
+            // A restart that is due is no reason to write to the indexes in another order.
+            if mayMisreadData(successor), clientBar == nil { return false }
             return isBetter && report(of: successor)?.report.isProven != false && !hasMuchToReplay(successor)
                 && slotsLeft(behindBy: successor) == nil
         }
@@ -88,12 +90,22 @@ extension Node {
     }
 
     /// Why an operator's switchover must not go to this member: it is less ready than another that could take
-    /// over, lets no client in, or has damaged pages while the primary has none.
-    func readinessRefusal(of target: MemberID) -> CommandAnswer? {
-        guard let fault = readinessFault(of: target),
+    /// over, lets no client in, or has damaged pages while the primary has none. A member with other
+    /// collations than the primary's must be named.
+    func readinessRefusal(of target: MemberID, isNamed: Bool) -> CommandAnswer? {
+        if misreading(of: target) == nil, areCollationsUnchecked(on: target), !isNamed {
+            return .tryAgain("the collations of \(target) have not been checked since its libraries changed")
+        }
+        guard let fault = readinessFault(of: target) else { return nil }
+        guard
             fault.barsClients == true || damage(of: target) != nil && damage(of: me) == nil
                 || successors.contains(where: { grade(of: $0) > grade(of: target) })
-        else { return nil }
+        else {
+            guard fault.misreadsData, !isNamed else { return nil }
+            return .refused(
+                "\(target) is not ready: \(fault.reason). If you accept that indexes must be rebuilt "
+                    + "afterwards, name the member: `matriarch switchover --to \(target)`")
+        }
         let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
         // The faults of a Postgres that has just been restarted are those of the one before.
         let theirs = report(of: target)?.report

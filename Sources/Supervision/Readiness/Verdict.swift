@@ -101,6 +101,7 @@ extension Node {
             faults.append(ReadinessFault(.postgres, why, remedy: "`matriarch explain \(me)`"))
         }
         if let replayFault { faults.append(replayFault) }
+        if let architectureFault { faults.append(architectureFault) }
         if let unwrittenReason {
             let remedy = "make room in state_directory, or make it writable"
             faults.append(ReadinessFault(.state, unwrittenReason, remedy: remedy))
@@ -111,6 +112,8 @@ extension Node {
     func tellReadiness(_ report: inout MemberReport) {
         report.isProven = view.isWitness || readiness.isProven(at: now)
         if !readiness.verdict.isEmpty { report.notReady = readiness.verdict }
+        report.properties = postgres.report?.properties
+        if areCollationsUnchecked(on: me) { report.areCollationsUnchecked = true }
         report.sharedServices = readiness.report?.sharedServices
         if asksToRestart { report.asksToRestart = true }
         let damaged = (readiness.report?.damagedFiles ?? []) + rejoin.damagedFiles(at: now)
@@ -136,7 +139,8 @@ extension Node {
     /// The member's worst fault.
     func readinessFault(of member: MemberID) -> ReadinessFault? {
         let faults = member == me ? readiness.verdict : report(of: member)?.report.notReady ?? []
-        return faults.first { $0.barsClients == true } ?? damage(of: member) ?? faults.first
+        return faults.first { $0.barsClients == true } ?? misreading(of: member) ?? damage(of: member)
+            ?? faults.first
     }
 
     /// Why no new client gets into the local Postgres; nil when clients do.

@@ -52,11 +52,13 @@ extension Node {
         }
     }
 
-    /// The standbys that stream on the primary's timeline and have no known damage, the nearest first.
+    /// The standbys that stream on the primary's timeline, do not differ from the primary and have no known
+    /// damage, the nearest first.
     private var soundStandbys: [Member] {
         guard let document, let mine = myRecord, let primary = freshBeacon?.position else { return [] }
         let standbys = document.members.filter { member in
             guard member.id != me, isReachable(member.id), !isDamagedSource(member.id),
+                differences(of: member.id, from: document.primary?.member ?? member.id).isEmpty,
                 let heard = report(of: member.id)?.report
             else { return false }
             return heard.dataState == .valid && heard.streaming

@@ -17,6 +17,7 @@ struct Announcer: Sendable {
         var position: Position?
         var notReady: [ReadinessFault]
         var isProven: Bool
+        var areCollationsUnchecked: Bool
         var raised: [Problem.Key]?
     }
 

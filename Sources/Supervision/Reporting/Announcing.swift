@@ -30,7 +30,8 @@ extension Node {
             unfit: unfitToTakeOver?.text, leader: leader,
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
             position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
-            notReady: readiness.verdict, isProven: readiness.isProven(at: now), raised: alarms.ownKeys)
+            notReady: readiness.verdict, isProven: readiness.isProven(at: now),
+            areCollationsUnchecked: areCollationsUnchecked(on: me), raised: alarms.ownKeys)
         guard announcer.changed(news: news) else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.report = ownReport()

@@ -15,12 +15,21 @@ extension Node {
         return able?.min { $0.1 < $1.1 }?.0
     }
 
-    /// Whether load balancers should keep readers away from this standby: it lets no client in, or it is not
+    /// Whether load balancers should keep readers away from this standby: it can't serve them, or it is not
     /// ready while another standby of its region is.
     public func yieldsReads(within maximumLag: UInt64) -> Bool {
-        guard readiness.grade == .notReady else { return readiness.grade == .barsClients }
-        guard let nearest = standbyForReads(within: maximumLag) else { return false }
+        if isUnfitForReads(me) { return true }
+        guard readiness.grade != .ready, let nearest = standbyForReads(within: maximumLag) else {
+            return false
+        }
         return nearest.region == settings.member.region && grade(of: nearest.id) == .ready
+    }
+
+    /// A standby that misreads indexes leaves its readers to the primary. A standby cluster has no primary
+    /// that could take them.
+    private func isUnfitForReads(_ member: MemberID) -> Bool {
+        let grade = grade(of: member)
+        return grade == .barsClients || grade == .misreadsData && !view.followsSource
     }
 
     /// The other reachable standbys. A cancel request to this node may be for a session on any of them.
@@ -41,7 +50,7 @@ extension Node {
             let report = member.id == me ? ownReport() : report(of: member.id)?.report
         else { return nil }
         guard report.state == .started, report.role == .replica, report.dataState == .valid,
-            grade(of: member.id) != .barsClients,
+            !isUnfitForReads(member.id),
             let replayed = report.replayed, replayed.behind(primary.lsn) <= maximumLag
         else { return nil }
         // On an abandoned timeline a higher LSN does not mean newer data.

@@ -8,8 +8,8 @@ extension Rule {
         name: "unfollowed-source",
         why: "A cluster that is told to follow a source, and can't, must not take writes beside that source.",
         remedy:
-            "to follow the source, run `matriarch cluster demote`; to take writes here, remove "
-            + "standby_source and restart the agents that have it",
+            "to follow the source, run `matriarch cluster demote`; to take writes here, make sure that the "
+            + "other site takes none, then remove standby_source and restart the agents that have it",
         applies: { node in
             // Another member's setting stops no primary that runs.
             node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)

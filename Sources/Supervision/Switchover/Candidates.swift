@@ -13,7 +13,7 @@ extension Node {
 
     /// The targets for a switchover that names none: the voters that can take over, or else the members that
     /// can once they are lent a vote.
-    var successors: [MemberID] { candidates.isEmpty ? spares : candidates }
+    var successors: [MemberID] { preferringEqualMembers(voters: candidates) { spares } }
 
     /// Members that lack only a vote. A member whose vote an operator took, or that is outside the
     /// synchronous set in a quorum mode, must be named as the target.
@@ -66,8 +66,7 @@ extension Node {
         else {
             return nil
         }
-        let voters = candidates.filter(canLeadOn)
-        let able = voters.isEmpty ? spares.filter(canLeadOn) : voters
+        let able = preferringEqualMembers(voters: candidates.filter(canLeadOn)) { spares.filter(canLeadOn) }
         return able.first { slotsLeft(behindBy: $0) == nil } ?? able.first
     }
 

@@ -50,7 +50,7 @@ extension Node {
         }
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
-        if let refusal = readinessRefusal(of: target) { return refusal }
+        if let refusal = readinessRefusal(of: target, isNamed: wanted != nil) { return refusal }
         if dryRun {
             var plan = CommandAnswer(verdict: .accepted, content: steps, target: target)
             plan.downtimeSeconds = downtime(switchingTo: target) / .seconds(1)
@@ -80,7 +80,11 @@ extension Node {
             isReachable(member.id)
                 && [.cloning, .rewinding].contains(report(of: member.id)?.report.dataState)
         }
+        let reindexing = misreading(of: target).map {
+            AnswerLine.warning("indexes must be rebuilt after this switchover: \($0.reason)")
+        }
         return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
+            + (reindexing.map { [$0] } ?? [])
             + copies.map { .warning("\($0.id) must begin its copy anew if it reads from \(me) or \(target)") }
     }
 

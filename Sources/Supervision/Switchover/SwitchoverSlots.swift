@@ -34,13 +34,14 @@ extension Node {
         }
         guard let theirs = report(of: target)?.report else { return nil }
         if let left = theirs.unprotectedSlots {
-            return "\(target) does not carry the logical slots \(left.joined(separator: ", ")) yet: wait, or "
-                + "drop them"
+            return
+                "\(target) does not carry the logical slots \(left.joined(separator: ", ")) yet: wait, and "
+                + "try again"
         }
         guard slots.own?.logical.isEmpty == false, let heard = theirs.heardSlots,
             heard < slots.telling.grownAt
         else { return nil }
-        return "\(target) does not carry the newest logical slots yet: wait, or drop them"
+        return "\(target) does not carry the newest logical slots yet: wait, and try again"
     }
 
     /// A switchover that can still be called off. One for a shutdown or a broken disk goes on regardless.

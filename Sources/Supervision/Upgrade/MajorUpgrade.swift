@@ -55,6 +55,8 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
     public var stoppedAt: Position?
     /// The system identifier of the data that pg_upgrade made.
     public var newSystem: UInt64?
+    /// The warnings of pg_upgrade; nil when it gave none.
+    public var programWarnings: [String]?
     /// Set from the switch on.
     public var former: History?
     /// The system identifiers that the cluster's data has had, in this upgrade and in earlier ones.
@@ -84,6 +86,13 @@ public struct UpgradeStatus: Hashable, Codable, Sendable {
     public var failure: String?
     /// What the cluster can't bear now, or still has to do.
     public var warnings: [String]
+    /// The warnings of pg_upgrade, while its result is the cluster's data; nil when it gave none.
+    public var programWarnings: [String]?
+
+    private enum CodingKeys: String, CodingKey {
+        case id, from, to, phase, reserve, failure, warnings
+        case programWarnings = "pg_upgrade_warnings"
+    }
 }
 
 extension ClusterDocument {

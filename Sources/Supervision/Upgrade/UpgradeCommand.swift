@@ -40,6 +40,7 @@ extension Node {
         guard programs.major > present else {
             return .refused("the cluster is on PostgreSQL \(present): --to must name a later version")
         }
+        if let difference = differenceBeforeUpgrade(document) { return .refused(difference) }
         let awaited = document.members.filter { isAwaitedInUpgrade($0, document) }
         if let backlog = backlog(among: awaited.map(\.id)) { return .tryAgain(backlog) }
         let (version, known) = (raft.hard.acceptedVersion, document.upgrade?.systems ?? [])

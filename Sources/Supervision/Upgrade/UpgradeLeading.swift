@@ -69,6 +69,7 @@ extension Rule {
             guard let system = node.upgradeStage?.system else { return node.upgradeOrder(.convert) }
             return node.advanceUpgrade(to: .relinking) {
                 ($0.newSystem, $0.systems) = (system, $0.systems + [system])
+                $0.programWarnings = node.upgradeStage?.warnings?.prefix(5).map(\.bounded)
             }
         })
 

@@ -68,6 +68,8 @@ public struct UpgradeStage: Hashable, Codable, Sendable {
     public var step: Step
     /// The system identifier of the new data, once that is complete.
     public var system: UInt64?
+    /// On the member that ran pg_upgrade: that program's warnings; nil when it gave none.
+    public var warnings: [String]?
 
     public init(id: String, major: Int, step: Step, system: UInt64? = nil) {
         (self.id, self.major, self.step, self.system) = (id, major, step, system)

@@ -166,7 +166,8 @@ extension UpgradeStatus {
         let isKept = upgrade.phase.isUndecided || upgrade.phase.keepsReserve
         self.init(
             id: upgrade.id, from: upgrade.from, to: upgrade.to, phase: upgrade.phase,
-            reserve: isKept ? upgrade.reserve?.name : nil, failure: upgrade.failure, warnings: warnings)
+            reserve: isKept ? upgrade.reserve?.name : nil, failure: upgrade.failure, warnings: warnings,
+            programWarnings: upgrade.isInForce ? upgrade.programWarnings : nil)
     }
 
     public var summary: String {

@@ -172,7 +172,10 @@ struct UpgradeCommand: Subcommand {
         -> ExitCode
     {
         let result = Both(first: answer, second: ["upgrade": status.upgrade])
-        let lines = status.upgrade.map { [$0.summary] + $0.warnings } ?? []
+        var lines = status.upgrade.map { [$0.summary] + $0.warnings } ?? []
+        if findings != nil, let said = status.upgrade?.programWarnings {
+            lines += said.map { "pg_upgrade said: \($0)" } + ["`matriarch status` shows what is left to do"]
+        }
         guard let findings else { return succeed(result, lines: lines) }
         return succeed(Both(first: result, second: findings), lines: lines)
     }

@@ -80,7 +80,9 @@ struct SettingsComparison {
                 Finding(
                     .warning, "settings",
                     "\(setting.name) is not the cluster's: \(departure.text(showsValue: false))",
-                    remedy: "there: alter system reset \(setting.name); select pg_reload_conf()",
+                    remedy:
+                        "unless that member needs its own value, there: alter system reset \(setting.name); "
+                        + "select pg_reload_conf()",
                     node: departure.member)
             }
         }
@@ -100,7 +102,9 @@ struct SettingsComparison {
                 Self.weighty.contains(name) ? .warning : .note, "settings",
                 "\(name) is not the same on all members (\(groups.sorted().joined(separator: " | "))), so it "
                     + "changes with the primary",
-                remedy: "matriarch config set \(name)=…, and remove it from the members' own files")
+                remedy:
+                    "if one value suits every member: matriarch config set \(name)=…, and remove it "
+                    + "from the members' own files")
         }
     }
 }

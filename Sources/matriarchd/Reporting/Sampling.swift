@@ -9,8 +9,8 @@ import Supervision
 final class Sampling: Sendable {
     private let sampler: StatisticsSampler
     private let published: Published<PostgresStatistics?>
-    /// When Postgres last counted a checksum failure, as it prints that.
-    let lastChecksumFailure = Published<String?>(nil)
+    /// The last answer to `ReadinessProbe.trigger`.
+    let readinessTrigger = Published<String?>(nil)
 
     /// The last statistics of Postgres; nil while it can't be queried.
     var statistics: PostgresStatistics? {
@@ -33,11 +33,11 @@ final class Sampling: Sendable {
             instance: configuration.postgresInstance,
             questions: {
                 PostgresStatistics.questions(major: $0).map { .init($0, isCostly: $1) } + [
-                    .init(VacuumHorizon.question), .init(ReadinessProbe.lastChecksumFailure),
+                    .init(VacuumHorizon.question), .init(ReadinessProbe.trigger),
                 ]
             },
             poller: poller
-        ) { [lastChecksumFailure] found in
+        ) { [readinessTrigger] found in
             let now = BootClock.now()
             var sample = CheckSample(takenAt: now, machine: MachineChecks.look(at: directory))
             if isData { sample.capacity = MachineChecks.capacity(of: directory) }
@@ -46,7 +46,7 @@ final class Sampling: Sendable {
             case .notRunning: break
             case .failed(let why): sample.postgres = [CheckLine("connections", why, isPassing: false)]
             case .answers(var answers):
-                lastChecksumFailure.value = answers.removeLast().rows.first?[0]
+                readinessTrigger.value = answers.removeLast().rows.first?[0]
                 sample.horizon = VacuumHorizon(rows: answers.removeLast().rows)
                 newest = PostgresStatistics(
                     answers.map { ($0.rows, $0.took) }, server: server, after: published.value, at: now)

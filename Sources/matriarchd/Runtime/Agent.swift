@@ -174,7 +174,7 @@ final class Agent {
     /// Takes a sample for the checks. No rule reads it.
     func take(_ sample: CheckSample) {
         local.node.take(sample)
-        health.readiness.lastChecksumFailure = sampling.lastChecksumFailure.value
+        health.readiness.trigger = sampling.readinessTrigger.value
         publisher.publish(local.node, at: BootClock.now())
         sampleProxy()
         helpers.checks.settings?.run()

@@ -19,8 +19,8 @@ final class ReadinessWatch {
     private var waiters: [Waiter] = []
     private var symptom: String?
     /// See `Sampling`.
-    var lastChecksumFailure: String? {
-        didSet { if lastChecksumFailure != oldValue { probe.ask(thoroughly: false) } }
+    var trigger: String? {
+        didSet { if trigger != oldValue { probe.ask(thoroughly: false) } }
     }
     /// Gives the node's plan.
     var plan: () -> ReadinessPlan? = { nil }

@@ -11,6 +11,7 @@ extension Configuration {
     var postgresInstance: PostgresInstance {
         var instance = PostgresInstance(self)
         instance.logDirectory = stateDirectory + "/logs"
+        instance.collationFile = stateDirectory + "/collations"
         instance.tuningMemory = tuningMemory
         instance.operatorRole = operatorRole
         instance.hasPooler = pgbouncerSocket != nil

@@ -5,9 +5,121 @@ import Testing
 
 @testable import Postgres
 
-/// DebianUpgradeTests change the C library itself.
+extension Instance {
+    /// Runs one round of a new check, as after a start of the agent.
+    fileprivate func checkCollations() throws -> ReadinessReport {
+        var (check, report) = (CollationCheck(), ReadinessReport(takenAt: .zero))
+        let session = try postgres.openSession(until: .after(.seconds(30)))
+        try #require(try check.survey(session, at: postgres, until: .never) == nil)
+        check.run(session, at: postgres, &report)
+        return report
+    }
+
+    /// Makes the record look as if a machine with other libraries had written it.
+    fileprivate func falsifyRecord(of aspect: CollationUse.Aspect) throws {
+        let session = try postgres.openSession(until: .after(.seconds(30)))
+        var record = try CollationRecord(readBy: session, until: .after(.seconds(30)))
+        for key in record.entries.keys where key.hasPrefix(aspect.rawValue) {
+            record.entries[key]?.behaviour.digest = "other"
+        }
+        try record.write(by: session, until: .after(.seconds(30)))
+    }
+
+    fileprivate func staleIndexes() throws -> Set<Substring> {
+        let cause = try checkCollations().remainingWork.first?.cause ?? ""
+        return Set(cause.matches(of: #/public\.(\w+)/#).map(\.1))
+    }
+
+    fileprivate func followRemedy() throws {
+        let remedy = try #require(
+            try checkCollations().remainingWork.first?.remedy.split(separator: ": ").last)
+        for statement in remedy.split(separator: "; ") { try sql(String(statement)) }
+    }
+
+    fileprivate func hasICU() throws -> Bool {
+        try sql("select bool_or(collname = 'en-x-icu') from pg_collation") == "t"
+    }
+}
+
+/// The cluster tests in DifferingMemberTests give a member another C library.
 struct CollationTests {
-    @Test(.requiresPostgres) func doctorNamesTheIndexesThatAnOutdatedCollationSorts() async {
+    private static let schema = """
+        create extension pg_trgm; create extension citext;
+        create type pair as (a int, b text); create type span as range (subtype = text);
+        create table t (id int, name text, j jsonb, p pair, s span, c citext);
+        create index by_id on t (id);
+        create index by_name on t (id, name);
+        create index by_bytes on t (name collate "C");
+        create index hashed on t using hash (name);
+        create index patterns on t (name text_pattern_ops);
+        create index equal on t (id) where name = 'a';
+        create index less on t (id) where name < 'm';
+        create index lowered on t using hash (lower(name));
+        create index documents on t (j);
+        create index pairs on t (p);
+        create index insensitive on t using hash (c);
+        create index words on t using gin (to_tsvector('english', name));
+        create index trigrams on t using gin (name gin_trgm_ops);
+        alter table t add constraint spans exclude using gist (s with &&)
+        """
+
+    @Test(.requiresPostgres) func aChangeNamesExactlyTheIndexesThatRelyOnItUntilEachIsRebuilt() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                _ = try a.open().command(Self.schema, until: .after(.seconds(60)))
+                #expect(try a.checkCollations().passed.map(\.check) == [.collations])
+                let relying: [(CollationUse.Aspect, Set<Substring>)] = [
+                    (.order, ["by_name", "less", "documents", "pairs", "spans"]),
+                    (.letterCase, ["lowered", "insensitive"]), (.words, ["words"]), (.trigrams, ["trigrams"]),
+                ]
+                for (aspect, indexes) in relying {
+                    try a.falsifyRecord(of: aspect)
+                    #expect(try a.staleIndexes() == indexes)
+                    // Neither a new index nor a change of an old one's definition counts as a rebuild.
+                    try a.sql("create index on t (lower(name))")
+                    let first = try #require(indexes.min())
+                    try a.sql("alter index \(first) set tablespace pg_default")
+                    try a.sql("alter index \(first) rename to other")
+                    try a.sql("alter index other rename to \(first)")
+                    #expect(try a.staleIndexes() == indexes)
+                    try a.sql("drop index t_lower_idx")
+                    try a.sql("reindex index \(first)")
+                    #expect(try a.staleIndexes() == indexes.subtracting([first]))
+                    if indexes.count > 1 { try a.followRemedy() }
+                    #expect(try a.checkCollations().passed.map(\.check) == [.collations])
+                }
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func aStandbyComparesItselfWithTheRecordAndRemembersAFailure() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let (a, b) = try Instance.withStandby()
+                b.postgres.collationFile = b.directory.file("collations")
+                func faults() throws -> [String] {
+                    try a.write(1)
+                    try b.catchUp(with: a)
+                    let written = try a.position
+                    _ = try waitFor("b replays") { b.report.replayed.flatMap { $0 >= written ? true : nil } }
+                    return try b.checkCollations().faults.map(\.reason)
+                }
+                try a.sql("create table names (name text primary key)")
+                _ = try a.checkCollations()
+                #expect(try faults() == [] && !b.report.areCollationsUnchecked)
+                try a.falsifyRecord(of: .order)
+                #expect(try faults().first?.contains(#/sorts text differently.*public.names_pkey/#) == true)
+                #expect(b.report.areCollationsUnchecked)
+                // Without an index the difference does no harm.
+                try a.sql("drop table names")
+                #expect(try faults() == [] && !b.report.areCollationsUnchecked)
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func anOutdatedVersionCountsWithoutARecordAndARefreshIsNoRebuild() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let a = try Instance("a")
@@ -16,27 +128,44 @@ struct CollationTests {
                     let deadline = Deadline.after(.seconds(30))
                     let session = try a.postgres.openSession(until: deadline)
                     return try HealthQuestion.findings(
-                        HealthQuestion.collationsInDatabase(), by: session, until: deadline)
+                        HealthQuestion.collationsInDatabase, by: session, until: deadline)
                 }
                 #expect(try findings() == [])
                 // Only collations of ICU have a version on every machine, and not each build has ICU.
-                guard try a.sql("select bool_or(collname = 'en-x-icu') from pg_collation") == "t" else {
-                    return
-                }
+                guard try a.hasICU() else { return }
                 for statement in [
                     "create collation public.old (provider = icu, locale = 'en', version = '1')",
-                    "create table public.names (id int, name text collate public.old, plain text)",
-                    "create index sorted on public.names (id, name)",
+                    "create table public.names (name text collate public.old, plain text)",
+                    "create table public.parted (name text collate public.old) partition by range (name)",
+                    "create index sorted on public.names (name)",
                     "create index usual on public.names (plain)",
-                    "create index hashed on public.names using hash (name)",
-                    "create index patterns on public.names (name text_pattern_ops)",
                 ] { try a.sql(statement) }
-                let found = try #require(try findings().last)
-                #expect(found.text.hasSuffix("for their own collations: public.sorted"), "\(found)")
-                let remedy = try #require(found.remedy?.split(separator: ": ").last)
-                try a.sql(String(remedy))
-                try a.sql("alter collation public.old refresh version")
-                #expect(try findings() == [])
+                #expect(try a.staleIndexes() == ["sorted"])
+                let found = try findings()
+                #expect(ChosenPostgres.major < 15 || found.last?.text.hasSuffix(": public.parted") == true)
+                try a.sql(String(try #require(found.first?.remedy?.split(separator: ": ").last)))
+                #expect(try findings() == [] && a.staleIndexes() == ["sorted"])
+                try a.followRemedy()
+                #expect(try a.staleIndexes() == [])
+            }
+        }
+    }
+
+    /// The digests are stored. If they depended on the release or on the major version, an upgrade of either
+    /// would ask for a rebuild of every index.
+    @Test(.requiresPostgres) func theSamplesNeverChange() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                try a.sql("create database plain template template0 encoding 'UTF8' locale 'C'")
+                let session = try a.open(["dbname": "plain"])
+                _ = try session.command("create extension pg_trgm", until: .after(.seconds(30)))
+                let digests = try [CollationUse.Aspect.order, .letterCase, .words, .trigrams].map { aspect in
+                    let question = aspect.digestQuestion(of: aspect == .trigrams ? "show_trgm" : "\"C\"")
+                    return try session.query(question, until: .after(.seconds(60))).value ?? ""
+                }
+                #expect(digests == ["PIN"])
             }
         }
     }

@@ -1,3 +1,4 @@
+internal import Consensus
 internal import Glibc
 internal import Platform
 internal import Supervision
@@ -77,6 +78,7 @@ struct RepositoryClone {
             let how = isDelta ? ": only the files that differ" : ""
             context.note("backup \(backup.label) is restored from \(backup.policy.repository.location)\(how)")
             try copyFiles(reader.tool, spaces, isDelta: isDelta)
+            try checkProperties()
             // pgBackRest flushes only the files that it writes.
             if isDelta {
                 try UpgradeFiles.run("/bin/sync", ["--file-system", directory] + spaces.map(\.staging))
@@ -92,6 +94,15 @@ struct RepositoryClone {
             if let failure { throw BackupError(failure) }
         }
         try renewSettings(in: "", try context.openSession(at: source))
+    }
+
+    /// A backup from before checksums were switched on or off would make a member that differs again.
+    private func checkProperties() throws {
+        guard !source.isBorrowed else { return }
+        let wanted = try DataProperties(askedOf: try context.openSession(at: source))
+        let restored = try ControlData.read(instance, directory: directory).properties
+        guard let difference = restored.differences(from: wanted).first else { return }
+        throw BackupError(difference.text(on: "backup \(backup.label)", and: source.member.name))
     }
 
     private func info(_ tool: PgBackRest) throws -> StanzaInfo.Backup {

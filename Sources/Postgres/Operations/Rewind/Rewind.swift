@@ -1,3 +1,4 @@
+internal import Consensus
 internal import Platform
 internal import Supervision
 
@@ -24,6 +25,10 @@ struct Rewind {
         let control = try checkTarget()
         let source = try context.openSession(at: plan.source)
         try checkCheckpoint(source)
+        // pg_rewind would put the source's control file and blocks among blocks of another kind.
+        if let difference = control.properties.differences(from: try DataProperties(askedOf: source)).first {
+            throw Impossible(difference.text(on: plan.member.name, and: plan.source.member.name))
+        }
         try checkSourceFiles(source)
         let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
         context.note(try store.save(plan.divergence, of: plan.member))

@@ -42,7 +42,8 @@ private struct FileInspection {
         if access(parent, W_OK | X_OK) != 0 {
             warn(
                 "a rewind or a clone of this node would fail: it can't write in \(parent)",
-                "chown \(OwnUser.name) \(Self.quoted(parent))")
+                "if other programs use that directory, move the data into a directory of its own; otherwise: "
+                    + "chown \(OwnUser.name) \(Self.quoted(parent))")
         }
         do {
             try storage.check()
@@ -86,7 +87,8 @@ private struct FileInspection {
         var found = try find(start + unreadable) { path in
             (
                 "a clone from this node would fail: \(user) can't read \(path)",
-                "\(away), or: chown -R \(user) \(path); chmod -R u+rX \(path)"
+                "if you are sure that PostgreSQL does not use it, \(away); otherwise: "
+                    + "chown -R \(user) \(path); chmod -R u+rX \(path)"
             )
         }
         found += try find(start + long) { path in
@@ -125,7 +127,9 @@ private struct FileInspection {
             (
                 "a rewind or a clone would fail: \(path) is among the files of Postgres and is "
                     + "not a regular file that \(OwnUser.name) can read and write",
-                "move it away if it is yours, else: chown \(OwnUser.name) \(path); chmod u+rw \(path)"
+                "PostgreSQL may need it, so move it away only if you are sure that it does not. Replace a "
+                    + "symbolic link with its file while the member is stopped; otherwise: "
+                    + "chown \(OwnUser.name) \(path); chmod u+rw \(path)"
             )
         }
     }

@@ -79,12 +79,14 @@ extension HealthQuestion {
         subject: "logins", severity: .note,
         statement: """
             select 'role ' || rolname || ' can''t log in: ' || why,
-                   'alter role ' || quote_ident(rolname) || way
+                   'if this role should have access: ' || format(way, rolname)
             from pg_authid, lateral (values
                 (rolpassword is null and not exists (\(otherMethods)), 'it has no password',
-                 $$ password '…'$$),
-                (rolvaliduntil < now(), 'its password has expired', $$ valid until 'infinity'$$),
-                (rolconnlimit = 0 and not rolsuper, 'its connection limit is 0', ' connection limit -1')
+                 $$in psql, \\password %I$$),
+                (rolvaliduntil < now(), 'its password has expired',
+                 $$alter role %I valid until 'YYYY-MM-DD'$$),
+                (rolconnlimit = 0 and not rolsuper, 'its connection limit is 0',
+                 'alter role %I connection limit -1')
             ) obstacle (applies, why, way)
             where \(onPrimary) and rolcanlogin and applies and rolname <> current_user
             order by rolname limit 20
@@ -96,7 +98,8 @@ extension HealthQuestion {
         statement: """
             select 'sessions in database ' || datname || ' begin with ' || line
                        || ', those of superusers and of backup tools too',
-                   'alter database ' || quote_ident(datname) || ' reset role'
+                   'if applications rely on it for the ownership of new objects, first set it for their '
+                       || 'roles; then: alter database ' || quote_ident(datname) || ' reset role'
             from pg_db_role_setting join pg_database d on d.oid = setdatabase, unnest(setconfig) line
             where \(onPrimary) and setrole = 0 and line like 'role=%' order by datname limit 20
             """)
@@ -105,7 +108,8 @@ extension HealthQuestion {
         subject: "logins", severity: .note,
         statement: """
             select 'only superusers can log in to database ' || datname || ': its connection limit is 0',
-                   'alter database ' || quote_ident(datname) || ' connection limit -1'
+                   'unless it was closed on purpose: alter database ' || quote_ident(datname)
+                       || ' connection limit -1'
             from pg_database where \(onPrimary) and datconnlimit = 0 order by datname limit 20
             """)
 
@@ -120,7 +124,7 @@ extension HealthQuestion {
     // MARK: inside each database
 
     static let ofEachDatabase =
-        unlogged + [loginTriggers, missingExtensions] + collationsInDatabase() + [weakFunctions, repmgr]
+        unlogged + [loginTriggers, missingExtensions] + collationsInDatabase + [weakFunctions, repmgr]
 
     /// What any change of the primary resets.
     static let unlogged = [unloggedTables, unloggedSequences]
@@ -132,7 +136,9 @@ extension HealthQuestion {
         statement: """
             select 'a switchover or failover empties the unlogged tables of database ' || current_database()
                        || ': ' || \(someNames),
-                   'to keep the rows, there: alter table ' || min(oid::regclass::text) || ' set logged'
+                   'to keep the rows, make each table logged at a quiet time, since that locks and rewrites '
+                       || 'it and adds it to publications FOR ALL TABLES; in that database: alter table '
+                       || min(oid::regclass::text) || ' set logged'
             from pg_class
             where case when \(onPrimary) and relpersistence = 'u' and relkind = 'r'
                        then pg_relation_size(oid) > 0 end
@@ -186,9 +192,9 @@ extension HealthQuestion {
         statement: """
             select 'database ' || current_database()
                        || ' has the extension repmgr, which Matriarch does not use',
-                   'when all standbys are members, there: drop extension repmgr; '
-                       || 'and if only repmgr used them: drop database ' || quote_ident(current_database())
-                       || case when extowner <> 10 then '; drop role ' || extowner::regrole else '' end
+                   'when all standbys are members, in that database: drop extension repmgr'
+                       || case when current_database() = 'repmgr' then '. If the database holds nothing '
+                           || 'else, you can then drop it and the role of repmgr' else '' end
             from pg_extension where extname = 'repmgr' and \(onPrimary)
             """)
 

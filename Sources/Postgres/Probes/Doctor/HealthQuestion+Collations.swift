@@ -1,22 +1,27 @@
 internal import Supervision
 
-/// Collations whose library has changed since they were created, and the indexes that they sort.
+/// Collations whose version in PostgreSQL's catalog is not that of the primary's library. The check
+/// `collations` compares the standbys, and the alarm `reindex-needed` names the indexes.
 extension HealthQuestion {
+    /// A refresh makes PostgreSQL forget that something has changed, so it comes last.
+    private static let refreshAdvice =
+        "'when all members have the same operating system and the alarm reindex-needed is over, on the "
+        + "primary'"
+
     static let databaseCollations = HealthQuestion(
         subject: "collation", severity: .warning, needs: .databaseCollationVersions,
         statement: """
             select 'database ' || datname || ' was made with version ' || datcollversion
-                       || ' of its collation, this machine has ' || pg_database_collation_actual_version(oid)
-                       || ': indexes on text may miss rows',
-                   'run the same OS release on all members; then reindex, and: alter database '
-                       || quote_ident(datname) || ' refresh collation version'
-            from pg_database where datcollversion <> pg_database_collation_actual_version(oid)
+                       || ' of its collation, and the primary has '
+                       || pg_database_collation_actual_version(oid),
+                   \(refreshAdvice) || ': alter database ' || quote_ident(datname)
+                       || ' refresh collation version'
+            from pg_database
+            where not pg_is_in_recovery() and datcollversion <> pg_database_collation_actual_version(oid)
             order by datname
             """)
 
-    static func collationsInDatabase() -> [HealthQuestion] {
-        [namedCollations, indexesOfNamedCollations, indexesOfDatabaseCollation]
-    }
+    static let collationsInDatabase = [namedCollations, partitionBounds]
 
     /// Only the collations in use are asked for their version: another may not be installed.
     private static let isOutdated = """
@@ -28,45 +33,25 @@ extension HealthQuestion {
         subject: "collation", severity: .warning,
         statement: """
             select 'database ' || current_database() || ' was made with version ' || collversion
-                       || ' of collation ' || collname || ', this machine has '
-                       || pg_collation_actual_version(oid) || ': indexes on text may miss rows',
-                   'run the same OS release on all members; then reindex, and: alter collation '
-                       || oid::regcollation || ' refresh version'
-            from pg_collation where \(isOutdated) order by collname limit 20
+                       || ' of collation ' || collname || ', and the primary has '
+                       || pg_collation_actual_version(oid),
+                   \(refreshAdvice) || ', in that database: alter collation ' || oid::regcollation
+                       || ' refresh version'
+            from pg_collation where not pg_is_in_recovery() and \(isOutdated) order by collname limit 20
             """)
 
-    private static let indexesOfNamedCollations = HealthQuestion(
-        subject: "collation", severity: .warning,
-        statement: indexes(
-            sortedBy: "select oid from pg_collation where \(isOutdated)", "their own collations"))
-
-    private static let indexesOfDatabaseCollation = HealthQuestion(
+    private static let partitionBounds = HealthQuestion(
         subject: "collation", severity: .warning, needs: .databaseCollationVersions,
-        statement: indexes(
-            sortedBy: """
-                select '"default"'::regcollation::oid from pg_database
+        statement: """
+            select 'the collation of the range partition key has changed for these tables of database '
+                       || current_database() || ', so rows may be in the wrong partition: ' || \(someNames),
+                   'compare the rows of each partition with its bounds before you refresh the version'
+            from pg_class join pg_partitioned_table on partrelid = oid
+            where not pg_is_in_recovery() and partstrat = 'r' and partcollation::oid[] && array(
+                select oid from pg_collation where \(isOutdated)
+                union all select '"default"'::regcollation from pg_database
                 where datname = current_database()
-                      and datcollversion <> pg_database_collation_actual_version(oid)
-                """, "the database's collation"))
-
-    /// Hash indexes and the pattern operator classes do not depend on the order. Those of a partitioned table
-    /// are listed by partition.
-    private static func indexes(sortedBy collations: String, _ what: String) -> String {
-        """
-        select 'these indexes of database ' || current_database() || $$ need a reindex, for \(what): $$
-                   || \(someNames),
-               'when all members run the same OS release, on the primary, in that database: '
-                   || case when count(*) > 10
-                           then 'reindex database concurrently ' || quote_ident(current_database())
-                           else string_agg('reindex index concurrently ' || oid::regclass, '; ')
-                      end
-        from pg_class
-        where relkind = 'i' and relam <> (select oid from pg_am where amname = 'hash') and oid in (
-            select indexrelid
-            from pg_index, unnest(indcollation::oid[], indclass::oid[]) as key (sorting, class)
-            where sorting in (\(collations))
-                  and class not in (select oid from pg_opclass where opcname like '%\\_pattern\\_ops'))
-        having count(*) > 0
-        """
-    }
+                      and datcollversion <> pg_database_collation_actual_version(oid))
+            having count(*) > 0
+            """)
 }

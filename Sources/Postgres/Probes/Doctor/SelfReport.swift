@@ -30,13 +30,18 @@ struct HealthQuestion {
         return findings
     }
 
+    /// An SQL expression over the column `gid`. Only the transaction manager knows the right outcome.
+    static let preparedRemedy = """
+        format('let its transaction manager finish it. If that is impossible, do what the other participants '
+               || 'did, in its database on the primary: commit prepared %L, or rollback prepared %1$L', gid)
+        """
+
     private static let prepared = HealthQuestion(
         subject: "transactions", severity: .warning,
         statement: """
             select 'a prepared transaction waits in database ' || database
                        || ': it keeps its locks, also after a failover, and holds back vacuum',
-                   'there: commit prepared ' || quote_literal(gid)
-                       || ', or rollback prepared ' || quote_literal(gid)
+                   \(preparedRemedy)
             from pg_prepared_xacts order by prepared limit 5
             """)
 
@@ -44,7 +49,8 @@ struct HealthQuestion {
         subject: "checksums", severity: .note,
         statement: """
             select 'data_checksums is off: corruption on disk is found late, and spreads to clones',
-                   'pg_checksums --enable, on a stopped member at a time'
+                   'follow "Turning on data checksums" in the manual; all members must end up with the same '
+                       || 'setting'
             where current_setting('data_checksums') = 'off'
             """)
 
@@ -54,8 +60,9 @@ struct HealthQuestion {
         statement: """
             select 'replication slot ' || slot_name || ' is inactive' || case when wal_status = 'lost'
                        then ', and WAL that it needs is gone' else ', and it keeps more WAL than usual' end,
-                   'start its consumer, or: select pg_drop_replication_slot('
-                       || quote_literal(slot_name) || ')'
+                   case when wal_status = 'lost' then 'its consumer needs a full copy and a new slot'
+                        else 'start its consumer. Only if the consumer is gone for good' end
+                       || ': select pg_drop_replication_slot(' || quote_literal(slot_name) || ')'
             from pg_replication_slots
             where not pg_is_in_recovery() and not active and wal_status <> 'reserved'
                   and slot_name not like 'matriarch\\_%' order by slot_name
@@ -78,7 +85,8 @@ struct HealthQuestion {
         subject: "replay", severity: .warning,
         statement: """
             select 'max_standby_streaming_delay = -1: one long query holds up replay, and so a switchover',
-                   'alter system set max_standby_streaming_delay = ''30s''; select pg_reload_conf()'
+                   'if queries on standbys may be cancelled when they hold up replay for 30 s, remove any '
+                       || 'ALTER SYSTEM value, and run: matriarch config set max_standby_streaming_delay=30s'
             where current_setting('max_standby_streaming_delay') = '-1'
             """)
 

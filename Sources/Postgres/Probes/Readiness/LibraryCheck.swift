@@ -4,8 +4,6 @@ internal import Supervision
 
 /// The check `libraries`: a new backend begins in each database, and loads what sessions, the walreceiver and
 /// the databases' functions need.
-///
-/// A round visits a few databases in turn. After `forget` it visits all that it has time for.
 struct LibraryCheck {
     private struct Visit {
         var libraries: [String] = []
@@ -16,18 +14,13 @@ struct LibraryCheck {
         var isFlawless: Bool { error == nil && refusal == nil }
     }
 
-    private static let databasesEachRound = 2
-    /// With many databases, each has its turn within so many rounds.
-    private static let longestTurn = 100
-    private static let tourTime = Duration.seconds(1)
     private static let remedy =
         "install the package that has this library, in the version of the other members"
 
-    private var visits: [String: Visit] = [:]
-    private var turns = DatabaseTour()
+    private var tour = DatabaseVisits<Visit>()
 
     /// The programs or the libraries may have changed.
-    mutating func forget() { visits = [:] }
+    mutating func forget() { tour.forget() }
 
     mutating func run(
         _ server: ServerFacts, _ session: Connection, on member: MemberID, at instance: PostgresInstance,
@@ -39,7 +32,10 @@ struct LibraryCheck {
             faults.append(
                 ReadinessFault(.libraries, error, remedy: "install PostgreSQL again, and restart it"))
         }
-        tour(databases, at: instance)
+        tour.run(databases, isGood: \.isFlawless) { database, last throws(PostgresError) in
+            try Self.visit(database, after: last, at: instance)
+        }
+        let visits = tour.results
         for database in databases {
             guard let refusal = visits[database]?.refusal else { continue }
             faults.append(Self.fault(of: refusal, in: database, on: member))
@@ -48,7 +44,7 @@ struct LibraryCheck {
         for database in databases {
             guard let error = visits[database]?.error else { continue }
             let reason = "functions in the database \(database) fail: \(error)"
-            faults.append(ReadinessFault(.libraries, reason, remedy: Self.remedy + ", or drop the extension"))
+            faults.append(ReadinessFault(.libraries, reason, remedy: Self.remedy))
             break
         }
         let seen = databases.count { visits[$0] != nil }
@@ -106,24 +102,10 @@ struct LibraryCheck {
         } catch { return isLoadFailure(error) }
     }
 
-    private mutating func tour(_ databases: [String], at instance: PostgresInstance) {
-        let present = Set(databases)
-        visits = visits.filter { present.contains($0.key) }
-        var tour = turns
-        defer { turns = tour }
-        let open = databases.filter { visits[$0]?.isFlawless != true }
-        let count = max(Self.databasesEachRound, databases.count / Self.longestTurn)
-        let wanted = Set(tour.inTurn(databases).prefix(count) + open)
-        tour.run(databases, where: wanted.contains, until: .after(Self.tourTime)) { database in
-            // A database that is being dropped, or whose catalog is locked, is visited in a later round.
-            let knownFault = visits[database].flatMap { $0.isFlawless ? nil : $0 }
-            visits[database] = (try? visit(database, at: instance)) ?? knownFault
-            return true
-        }
-    }
-
     /// Loads in the database's own session, as its clients would: libraries of two databases may conflict.
-    private func visit(_ database: String, at instance: PostgresInstance) throws(PostgresError) -> Visit {
+    private static func visit(_ database: String, after last: Visit?, at instance: PostgresInstance)
+        throws(PostgresError) -> Visit
+    {
         let deadline = Deadline.after(ReadinessProbe.timeout)
         let session: Connection
         do {
@@ -136,7 +118,7 @@ struct LibraryCheck {
         // 16384 is the first OID of users' objects, and 13 that of the language C.
         let question = "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
         let libraries = try session.query(question, until: deadline).firstColumn
-        if let last = visits[database], last.libraries == libraries, last.isFlawless { return last }
+        if let last, last.libraries == libraries, last.isFlawless { return last }
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 

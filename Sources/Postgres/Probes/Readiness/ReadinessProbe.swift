@@ -29,12 +29,18 @@ public final class ReadinessProbe: Sendable {
         var libraries = LibraryCheck()
         var start = StartCheck()
         var checksums = ChecksumCheck()
+        var collations = CollationCheck()
+        var upgradeWork = UpgradeWorkCheck()
         var workingSources: [MemberID] = []
         var fitPgBackRest: Files.Stamp?
     }
 
-    /// A round is worth asking for when the answer to this changes.
-    public static let lastChecksumFailure = "select max(checksum_last_failure) from pg_stat_database"
+    /// A round is worth asking for when the answer to this changes: a page has failed its checksum, the
+    /// primary has recorded other collations, or a database was created.
+    public static let trigger = """
+        select concat_ws(' ', (select max(checksum_last_failure) from pg_stat_database),
+                         (\(RoleSetting.collations.question)), (select max(oid) from pg_database))
+        """
 
     private static let lookInterval = Duration.seconds(2)
     /// After a round with faults. It doubles up to the usual interval, so that a fault fills no log.
@@ -119,6 +125,7 @@ public final class ReadinessProbe: Sendable {
         let isThorough = request.askedThoroughly != before.request.askedThoroughly
         if isThorough || before.start.haveFilesChanged || postmaster.entry.name != before.postmaster {
             memory.libraries.forget()
+            memory.collations.forget()
             memory.fitPgBackRest = nil
         }
         if isThorough { memory.start.forget() }
@@ -172,6 +179,8 @@ public final class ReadinessProbe: Sendable {
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
         memory.start.run(server, on: plan.own.member, at: instance, &report)
+        memory.collations.run(opened, at: instance, &report)
+        memory.upgradeWork.run(opened, at: instance, &report)
         SpaceCheck.run(at: instance, stateDirectory: stateDirectory, &report)
         if plan.triesProxy, let proxy { ClientCheck.tryProxy(at: proxy, on: plan.own.member, &report) }
         trySources(plan.sources, &memory.workingSources, &report)

@@ -34,7 +34,7 @@ enum SpaceCheck {
             return space.free < bytes ? "the file system of \(path) has \(space.free >> 10) kB free" : nil
         }
         let fault = lacks.first.map {
-            ReadinessFault(.space, $0, remedy: "remove files there, or enlarge it")
+            ReadinessFault(.space, $0, remedy: Finding.fullDiskRemedy)
         }
         if fault == nil, let unknown { return report.unproven.append((.space, "\(unknown)")) }
         report.conclude(
