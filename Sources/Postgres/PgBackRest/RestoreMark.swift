@@ -13,6 +13,11 @@ public struct RestoreMark: Hashable, Codable, Sendable {
     /// The longest wait for the archiver.
     public static let timeout = Duration.seconds(40)
 
+    /// Ends the current WAL segment and returns its name. If nothing was written since the last switch,
+    /// `pg_switch_wal` returns the start of the new, empty segment. From PostgreSQL 17 on `pg_walfile_name`
+    /// maps that position to the new segment, so the statement asks for the byte before it.
+    static let switchStatement = "select pg_walfile_name(pg_switch_wal() - 1)"
+
     /// Has the local primary commit, end its segment and archive it. Blocks.
     public init(on instance: PostgresInstance) throws {
         let deadline = Deadline.after(Self.timeout)
@@ -28,7 +33,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
         }
         (self.lsn, self.time) = (lsn, time)
         _ = try row("select pg_current_xact_id()")
-        let segment = try row("select pg_walfile_name(pg_switch_wal())").joined()
+        let segment = try row(Self.switchStatement).joined()
         // The status file of an archived segment may be gone after a checkpoint, with the segment.
         let (status, file) = (
             instance.data("pg_wal/archive_status/\(segment)"), instance.data("pg_wal/\(segment)")
