@@ -265,15 +265,13 @@ final class StatusQuery {
     /// Derives the replay state from the startup process's wait event.
     private func replay(_ session: Connection, _ deadline: Deadline) throws -> Replay {
         let question =
-            "select wait_event, wait_event_type from pg_stat_activity where backend_type = 'startup'"
+            "select wait_event, wait_event_type = 'Lock' from pg_stat_activity where backend_type = 'startup'"
         let wait = try session.query(repeated: question, until: deadline).first
-        let (event, kind) = (wait?.first.flatMap { $0 } ?? "", wait?.last.flatMap { $0 } ?? "")
-        if Self.waitsForMore.contains(event) { return .exhausted }
-        return event.hasPrefix("RecoveryConflict") || Self.conflicts.contains(kind) ? .heldUp : .underWay
+        if wait?[1] == "t" { return .heldUp }
+        guard let event = wait?[0].flatMap(WaitEvent.init) else { return .underWay }
+        if WaitEvent.endOfWAL.contains(event) { return .exhausted }
+        return WaitEvent.replayConflicts.contains(event) ? .heldUp : .underWay
     }
-
-    private static let waitsForMore: Set<String> = ["RecoveryRetrieveRetryInterval", "RecoveryWalStream"]
-    private static let conflicts: Set<String> = ["Lock", "BufferPin"]
 
     private func standbys(_ session: Connection, _ deadline: Deadline) throws -> [StandbyProgress] {
         let question = """

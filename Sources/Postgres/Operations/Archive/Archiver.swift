@@ -26,7 +26,7 @@ struct Archiver {
         let question = "select wait_event from pg_stat_activity where backend_type = 'archiver'"
         let waits = try session.query(question, until: context.deadline).cells
         // It exits when its shell can't find a program. Between two attempts it waits for no event.
-        return waits.allSatisfy { $0[0] == "ArchiverMain" }
+        return waits.allSatisfy { $0[0] == WaitEvent.archiverMain.rawValue }
     }
 
     /// Without this the archiver looks for marks once a minute.

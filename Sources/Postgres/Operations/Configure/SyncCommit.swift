@@ -199,7 +199,7 @@ struct SyncCommit {
                 [String(probe.backend)], until: context.deadline
             ).first
             guard let row, row[1] == "active" else { return false }
-            return row[0] == "SyncRep" ? true : nil
+            return row[0] == WaitEvent.syncRep.rawValue ? true : nil
         } ?? false
     }
 

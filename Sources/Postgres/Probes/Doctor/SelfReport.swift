@@ -106,7 +106,7 @@ struct HealthQuestion {
                 when s.wait_event_type = 'Lock' then a.pid in (
                     select h.pid from pg_locks w join pg_locks h using (database, relation)
                     where w.pid = s.pid and not w.granted and h.granted)
-                else (s.wait_event like 'RecoveryConflict%' or s.wait_event_type = 'BufferPin')
+                else s.wait_event in (\(WaitEvent.list(WaitEvent.replayConflicts)))
                      and a.backend_xmin is not null and a.backend_type = 'client backend' end
             where s.backend_type = 'startup' and a.usename <> current_user
             order by a.xact_start limit 1
