@@ -175,7 +175,7 @@ let package = Package(
             "PostgresTests",
             [
                 "Postgres", "Backup", "Migration", "Config", "Issuing", "Platform", "Consensus",
-                "Supervision", "Simulator", "Lab",
+                "Supervision", "Simulator", "Lab", "HTTP",
                 "TestSupport",
             ],
             exclude: ["Scripts", "Snapshots"]),
