@@ -3,9 +3,11 @@
 ///
 /// Options of a connection go before all that is set for the server, a database or a role.
 package enum SessionOptions {
+    private static let catalogPath = "search_path=pg_catalog"
+
     /// What any role may set, on any major version.
     static let ofEveryMajor = text([
-        "role=none", "search_path=pg_catalog", "local_preload_libraries=",
+        "role=none", catalogPath, "local_preload_libraries=",
         // Timeouts are the agent's own business.
         "statement_timeout=0", "lock_timeout=0", "idle_session_timeout=0",
         "idle_in_transaction_session_timeout=0",
@@ -47,6 +49,12 @@ package enum SessionOptions {
     /// The options for pg_upgrade, which both versions must know. Its result is flushed once, at the end.
     static func ofUpgrade(from version: PostgresVersion) -> String {
         superuser(on: version) + text(["synchronous_commit=off"])
+    }
+
+    /// The options for loading a dump, which sets `search_path` by itself. The script of `postgis_topology`
+    /// returns to the path that its session began with, and must find PostGIS there.
+    static func ofDumpLoader(on version: PostgresVersion) -> String {
+        superuser(on: version).replacing(text([catalogPath]), with: "")
     }
 
     /// What the replication role can't ask for by itself. The library is one that every installation has:

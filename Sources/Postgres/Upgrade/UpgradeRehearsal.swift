@@ -43,10 +43,11 @@ struct UpgradeRehearsal {
                 "--no-password", "--lock-wait-timeout=10s", "--file=\(dump)", "--database=\(database)",
                 "--dbname=\(instance.localParameters.asConnectionString)",
             ])
+        var loader = old.parameters
+        loader["options"] = SessionOptions.ofDumpLoader(on: instance.version)
         let said = try old.running { _ in
             try old.run(
-                "psql",
-                ["-X", "-q", "--output=/dev/null", "--file=\(dump)", old.parameters.asConnectionString])
+                "psql", ["-X", "-q", "--output=/dev/null", "--file=\(dump)", loader.asConnectionString])
         }
         let errors = said.split(separator: "\n").compactMap { $0.firstMatch(of: #/: ERROR:  (.*)/#)?.1 }
             .filter { $0 != "role \"\(source.firstRole)\" already exists" }
