@@ -12,7 +12,9 @@ struct MissingFeatures {
     private var name: String { "PostgreSQL \(session.version.major)" }
     private var deadline: Deadline { Deadline.after(UpgradeSource.queryTimeout) }
 
-    func onThisMember() throws -> [Finding] { try extensions() + settings() + libraries() + legacies }
+    func onThisMember() throws -> [Finding] {
+        try extensions() + functionLibraries() + settings() + libraries() + legacies
+    }
 
     /// With these the new version would not start, or would let no client in.
     private var legacies: [Finding] {
@@ -31,6 +33,24 @@ struct MissingFeatures {
                 "\(name) lacks the extension \(lacking), which is used in "
                     + databases.joined(separator: ", "),
                 remedy: "install it for \(name) on this member; dropping it would delete its data")
+        }
+    }
+
+    /// TimescaleDB has one library for each of its versions. The rehearsal can miss such a library, because
+    /// it runs only on the primary and creates each extension in its default version.
+    private func functionLibraries() throws -> [Finding] {
+        let loader = try Connection.open(new.parameters, until: deadline)
+        // `pg_upgrade` also loads shorter names first, because a library may need one with a shorter name.
+        let inOrder = source.functionLibraries.sorted { ($0.key.count, $0.key) < ($1.key.count, $1.key) }
+        return try inOrder.compactMap { library, databases in
+            let error = try LibraryCheck.firstError(of: [library], loader, within: UpgradeSource.queryTimeout)
+            guard let error else { return nil }
+            return Finding(
+                .alarm, "libraries",
+                "\(name) can't load a library that functions in \(databases.joined(separator: ", ")) need: "
+                    + error,
+                remedy: "install the same version of the extension for \(name) on this member, or first "
+                    + "update the extension to a version that \(name) has")
         }
     }
 

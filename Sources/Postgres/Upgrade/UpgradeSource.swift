@@ -29,6 +29,8 @@ struct UpgradeSource {
     private(set) var refusals: [Finding]
     /// The databases that use each extension.
     private(set) var extensions: [String: [String]] = [:]
+    /// For each library that contains functions in C, the databases that have such functions.
+    private(set) var functionLibraries: [String: [String]] = [:]
     private(set) var catalogBytes: UInt64 = 0
 
     private static let legaciesQuestion = """
@@ -115,6 +117,9 @@ struct UpgradeSource {
             extensions[name, default: []].append(database)
         }
         refusals += try VersionChange.findings(of: .database, to: major, by: session)
+        for library in try Self.rows(LibraryCheck.functionLibrariesQuery, by: session).joined() {
+            functionLibraries[library, default: []].append(database)
+        }
         let size = try Self.rows(
             """
             select sum(pg_total_relation_size(oid)) from pg_class where relkind = 'r' and not relisshared

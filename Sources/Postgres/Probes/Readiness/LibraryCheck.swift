@@ -17,6 +17,10 @@ struct LibraryCheck {
     private static let remedy =
         "install the package that has this library, in the version of the other members"
 
+    /// 16384 is the first OID of users' objects, and 13 that of the language C.
+    static let functionLibrariesQuery =
+        "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
+
     private var tour = DatabaseVisits<Visit>()
 
     /// The programs or the libraries may have changed.
@@ -115,18 +119,16 @@ struct LibraryCheck {
             guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
             return Visit(refusal: error)
         }
-        // 16384 is the first OID of users' objects, and 13 that of the language C.
-        let question = "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
-        let libraries = try session.query(question, until: deadline).firstColumn
+        let libraries = try session.query(Self.functionLibrariesQuery, until: deadline).firstColumn
         if let last, last.libraries == libraries, last.isFlawless { return last }
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 
-    static func firstError(of libraries: [String], _ session: Connection) throws(PostgresError)
-        -> String?
-    {
+    static func firstError(
+        of libraries: [String], _ session: Connection, within limit: Duration = ReadinessProbe.timeout
+    ) throws(PostgresError) -> String? {
         for library in libraries {
-            let deadline = Deadline.after(ReadinessProbe.timeout)
+            let deadline = Deadline.after(limit)
             let load = try session.query("select format('load %L', $1::text)", [library], until: deadline)
                 .value
             do { _ = try session.command(load ?? "", until: deadline) } catch {
