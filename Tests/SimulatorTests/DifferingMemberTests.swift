@@ -76,7 +76,7 @@ struct DifferingMemberTests {
         cluster.switchover(to: nil, at: primary)
         cluster.run(for: .seconds(30))
         #expect(cluster.primary == primary, "\(cluster.traceTail)")
-        #expect(cluster.node(primary)?.standbyForReads(within: .max) == nil)
+        #expect(cluster.machine(primary).agent.node?.standbyForReads(within: .max) == nil)
         cluster.switchover(to: standbys[1], at: primary)
         #expect(
             cluster.run(within: .seconds(10)) { $0.primary == standbys[1] } != nil, "\(cluster.traceTail)")

@@ -108,8 +108,7 @@ extension RealPostgres {
         }
 
         @Test(
-            "A member with other checksums raises an alarm and stops an upgrade, until "
-                + "it is cloned", .tags(.upgrade))
+            "Other checksums raise an alarm and stop an upgrade, until the member is cloned", .tags(.upgrade))
         func checksums() throws {
             let cluster = try Arena.makeCluster()
             defer { _ = try? cluster.destroy() }

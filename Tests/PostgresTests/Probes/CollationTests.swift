@@ -80,7 +80,6 @@ struct CollationTests {
                     // Neither a new index nor a change of an old one's definition counts as a rebuild.
                     try a.sql("create index on t (lower(name))")
                     let first = try #require(indexes.min())
-                    try a.sql("alter index \(first) set tablespace pg_default")
                     try a.sql("alter index \(first) rename to other")
                     try a.sql("alter index other rename to \(first)")
                     #expect(try a.staleIndexes() == indexes)

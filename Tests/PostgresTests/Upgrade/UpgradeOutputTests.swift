@@ -1,4 +1,5 @@
 import Platform
+import Supervision
 import TestSupport
 import Testing
 
