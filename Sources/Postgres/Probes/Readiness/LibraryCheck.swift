@@ -119,7 +119,12 @@ struct LibraryCheck {
             guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
             return Visit(refusal: error)
         }
-        let libraries = try session.query(Self.functionLibrariesQuery, until: deadline).firstColumn
+        let libraries: [String]
+        do { libraries = try session.query(Self.functionLibrariesQuery, until: deadline).firstColumn } catch {
+            // TimescaleDB loads the library of the database's version for a session's first statement.
+            guard Self.isLoadFailure(error) else { throw error }
+            return Visit(error: error.message)
+        }
         if let last, last.libraries == libraries, last.isFlawless { return last }
         return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
