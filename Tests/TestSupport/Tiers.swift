@@ -35,6 +35,8 @@ extension Tag {
     @Tag public static var manyMembers: Self
     /// `PART=crowd`, on disk.
     @Tag public static var manyObjects: Self
+    /// `PART=extensions`.
+    @Tag public static var extensions: Self
     /// `PART=ansible`.
     @Tag public static var ansible: Self
     /// `PART=debian13`.

@@ -63,6 +63,13 @@ SETUP = [
     ),
     Stage("Ansible", "scripts/dependencies ansible", after=("tools",), share=1),
     Stage("newest Ansible", "scripts/ansible", share=1, needs_root=True),
+    Stage(
+        "fetch extensions",
+        "scripts/extensions",
+        after=("tools",),
+        share=1,
+        needs_root=True,
+    ),
     Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
     Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
     Stage("driver suites", "scripts/driver-suites", after=("tools",), share=1),
@@ -221,6 +228,7 @@ clusters = Stage(
         "backupFaults",
         "migration",
         "upgrade",
+        "extensions",
     ),
     after=ALL_BUILT,
 )
@@ -458,6 +466,14 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             on_major(14, replace(upgrade, after=(*ALL_BUILT, "fetch 17"))),
             on_major(17, replace(upgrade, tests=tagged("slotUpgrade"), without=())),
         ],
+        "extensions": [
+            Stage(
+                "extensions",
+                tests=tagged("extensions"),
+                after=(*ALL_BUILT, "fetch extensions"),
+                minutes=30,
+            )
+        ],
         "14": whole_major(14),
         "16": [on_major(16, story), on_major(16, version_names)],
         "17": [
@@ -536,6 +552,7 @@ BEYOND_THE_GATE = (
     "watchdog",
     "debian13",
     "ansible",
+    "extensions",
     "suites",
     "seeds",
     "figures",
