@@ -13,6 +13,7 @@ struct DifferingMemberTests {
         let cluster = Cluster(3) { options in
             options.synchronousMode = mode
             (options.provesReadiness, options.maximumLag) = (true, 64 << 10)
+            options.writeBytes = 4000
         }
         expectWhole(cluster, within: .seconds(60))
         cluster.run(for: .seconds(12))

@@ -4,10 +4,11 @@ internal import Platform
 struct CollationCatalog {
     /// The indexes of one database that were built before their collations changed.
     struct StaleIndexes: Equatable {
-        var count: Int
         var names: String
         /// The statements that rebuild them.
         var statements: String
+        /// One of the statements locks its table.
+        var isBlocking: Bool
         /// The `CollationUse.key` of each collation that has such indexes.
         var keys: Set<String>
     }
@@ -23,7 +24,7 @@ struct CollationCatalog {
     /// PostgreSQL records the collations of an index's columns only. Those of its expressions and of its
     /// predicate are read from their node trees, where each node begins with a brace.
     private static let dependencies = #"""
-        with user_index as (
+        user_index as (
             select indexrelid as index, indcollation, indclass, concat(indexprs, indpred) as tree
             from pg_index join pg_class c on c.oid = indexrelid
             where indexrelid >= 16384 and indisvalid and relpersistence <> 't'
@@ -91,7 +92,7 @@ struct CollationCatalog {
     /// before the first index is built. The locales `C` and `POSIX` are the same everywhere.
     private var usesQuestion: String {
         """
-        \(Self.dependencies), used as (
+        with \(Self.dependencies), used as (
             select aspect, coll, \(HealthQuestion.someNames) as indexes
             from dependency join pg_class on oid = index and relkind = 'i'
             where coll <> 0 group by aspect, coll
@@ -165,7 +166,7 @@ struct CollationCatalog {
         }
         let row = try rows(
             """
-            \(Self.dependencies), stale as (
+            with \(Self.dependencies), stale as (
                 select c.oid, number, indisexclusion
                 from dependency join (values \(changes.joined(separator: ", ")))
                          change (number, aspect, coll, first_oid, first_xid) using (aspect, coll)
@@ -173,27 +174,28 @@ struct CollationCatalog {
                 where (relfilenode::int8 - first_oid) & 4294967295
                           > (\(try now().oid) - first_oid) & 4294967295
                       or age(c.xmin) > age(first_xid))
-            select count(*), \(HealthQuestion.someNames),
+            select \(HealthQuestion.someNames),
                    (select string_agg(distinct number::text, ' ') from stale),
                    case when count(*) filter (where not indisexclusion) > 10
                         then 'reindex database concurrently ' || quote_ident(current_database())
                         else array_to_string((array_agg(
                             'reindex index ' || case when indisexclusion then '' else 'concurrently ' end
                                 || oid::regclass
-                            order by indisexclusion, oid::regclass::text))[1:10], '; ') end
+                            order by indisexclusion, oid::regclass::text))[1:10], '; ') end,
+                   bool_or(indisexclusion) and count(*) filter (where not indisexclusion) <= 10
             from (select distinct oid, indisexclusion from stale) found having count(*) > 0
             """
         ).first
         guard let row else { return nil }
-        let numbers = (row[2] ?? "").split(separator: " ").compactMap { Int($0) }
+        let numbers = (row[1] ?? "").split(separator: " ").compactMap { Int($0) }
         return StaleIndexes(
-            count: row[0].flatMap { Int($0) } ?? 0, names: row[1] ?? "", statements: row[3] ?? "",
-            keys: Set(numbers.map { changed[$0].0.key }))
+            names: row[0] ?? "", statements: row[2] ?? "",
+            isBlocking: row[3] == "t", keys: Set(numbers.map { changed[$0].0.key }))
     }
 
     /// The OIDs of the indexes that are reported when the case of letters changes.
     func indexesThatRelyOnCase() throws(PostgresError) -> [String] {
-        try rows("\(Self.dependencies) select index from dependency where aspect = 'case' and coll <> 0")
+        try rows("with \(Self.dependencies) select index from dependency where aspect = 'case' and coll <> 0")
             .compactMap { $0[0] }
     }
 

@@ -62,7 +62,7 @@ struct CollationRecord: Codable, Equatable {
             entry.outdatedVersions.append(outdated)
             hasChanged = true
         }
-        entry.behaviour = use.behaviour
+        if hasChanged || use.behaviour.version != nil { entry.behaviour = use.behaviour }
         if hasChanged { entry.changedAt = try now() }
         entries[use.key] = entry
     }

@@ -48,7 +48,7 @@ package struct ControlData: Hashable, Sendable {
             let (exit, output, error) = try ChildProcess.run(
                 instance.program("pg_controldata"), ["-D", directory],
                 environment: PostgresInstance.plainEnvironment, until: .after(.seconds(10)))
-            if !(output + error).contains(checksumWarning) {
+            if !(output + error).contains("untrustworthy") {
                 if exit.isSuccess { return try ControlData(parsing: output) }
                 let said = PostgresInstance.errorLines(error.isEmpty ? output : error)
                 throw PostgresError.refused("pg_controldata", "\(exit): \(said)")
@@ -57,12 +57,12 @@ package struct ControlData: Hashable, Sendable {
         }
         throw PostgresError.refused(
             "reading the control file \(directory)/global/pg_control",
-            "the file is damaged: its checksum does not match. The tables may be intact, so keep this "
-                + "directory, and see \"The control file is damaged\" in the manual")
+            "the file is damaged: its checksum or its version does not match. The tables may be intact, so "
+                + "keep this directory, and see \"The control file is damaged\" in the manual")
     }
 
-    /// A part of the warning of `pg_controldata`, and of the error of the server's own functions.
-    static let checksumWarning = "CRC checksum does not match value stored in"
+    /// A part of the error that the server's own functions give for a damaged file.
+    static let checksumError = "CRC checksum does not match value stored in"
 
     package init(parsing text: String) throws {
         var fields: [Substring: String] = [:]

@@ -109,7 +109,7 @@ final class StatusQuery {
     /// A running server has the content of its control file in memory, and writes the file at each
     /// checkpoint. If the server were killed for failing the status query, the damage would be permanent.
     private func rewriteControlFile(after error: PostgresError, _ session: Connection) {
-        guard error.message.contains(ControlData.checksumWarning) else { return }
+        guard error.message.contains(ControlData.checksumError) else { return }
         var fields: [(String, String)] = []
         do { _ = try session.command("checkpoint", until: .after(Self.budget)) } catch {
             fields = [("error", "\(error)")]
@@ -347,7 +347,7 @@ final class StatusQuery {
         unansweredSince = since
         guard since.elapsed >= Self.timeout else { return nil }
         if case .server(let state) = error.kind,
-            !state.isOfTheServer && !error.isDamage || error.message.contains(ControlData.checksumWarning)
+            !state.isOfTheServer && !error.isDamage || error.message.contains(ControlData.checksumError)
         {
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             return remember(running(roleOnDisk, postmaster, error))

@@ -42,7 +42,10 @@ struct Conversion {
     private func recordStateBeforeUpgrade() throws {
         let session = try context.openSession()
         var check = CollationCheck()
-        if let gap = try check.survey(session, at: instance, until: .never) {
+        // A change that is found in one database makes those that were visited before due again.
+        if try check.survey(session, at: instance, until: .never) != nil,
+            let gap = try check.survey(session, at: instance, until: .never)
+        {
             throw PostgresError.refused("recording the collations", gap)
         }
         let deadline = Deadline.after(UpgradeSource.queryTimeout)

@@ -28,7 +28,7 @@ extension StatusReport {
             ]
         }
         return Problem.of(each: checks?.faults(of: member.name) ?? member.notReady, on: member.name)
-            + member.found.filter { $0.isOf(.reindexNeeded) || $0.isOf(.memberDiffers) }
+            + problems(about: member.name).filter { $0.isOf(.reindexNeeded) || $0.isOf(.memberDiffers) }
     }
 }
 

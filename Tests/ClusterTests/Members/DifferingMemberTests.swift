@@ -35,7 +35,7 @@ extension RealPostgres {
             let members = try cluster.startUntilReady()
             try Session(members.primary.database, within: .seconds(10)).run(
                 "create table users (name text primary key); " + Self.fill)
-            try members.primary.order("checks", "--now")
+            try cluster.untilCheckPasses()
             return members
         }
 
@@ -124,7 +124,7 @@ extension RealPostgres {
             #expect(try primary.command("status", "--check").status == 1)
             let refused = try primary.command(NewPostgres.upgrade, within: .seconds(300))
             #expect(refused.status == 1 && refused.error.contains("data_checksums off"), "\(refused)")
-            try primary.order("reinit", other.name, "--yes")
+            try primary.order("reinit", other.name)
             try cluster.untilCheckPasses()
             #expect(try other.value("show data_checksums") == "on")
         }

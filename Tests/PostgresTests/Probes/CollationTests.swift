@@ -164,7 +164,10 @@ struct CollationTests {
                     let question = aspect.digestQuestion(of: aspect == .trigrams ? "show_trgm" : "\"C\"")
                     return try session.query(question, until: .after(.seconds(60))).value ?? ""
                 }
-                #expect(digests == ["PIN"])
+                #expect(
+                    digests == [
+                        "e80adf39e791d4d5", "6605a1df799aeb57", "9598465ed232babe", "2f9a5fe3df0e8232",
+                    ])
             }
         }
     }

@@ -14,7 +14,7 @@ import Testing
         "pg_stat_checkpointer": 17...99,
     ]
     /// The agent creates these objects itself, or the names are not SQL.
-    private static let ownNames: Set = ["pg_temp", "file", "pg_wal"]
+    private static let ownNames: Set = ["pg_temp", "file", "pg_wal", "characters"]
 
     private static func mayBeMissing(_ name: String) -> Bool {
         ownNames.contains(name) || versions[name]?.contains(ChosenPostgres.major) == false

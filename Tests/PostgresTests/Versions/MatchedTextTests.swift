@@ -11,7 +11,8 @@ import Testing
     /// The programs whose messages a source file matches. A file that is not listed matches the server's.
     /// The list is empty if the messages come from pgBackRest, a library, the system or Matriarch itself.
     private static let programs: [String: [String]] = [
-        "Adoption.swift": ["pg_controldata"], "CopyCheck.swift": ["pg_controldata"],
+        "Adoption.swift": ["pg_controldata"], "ControlData.swift": ["pg_controldata"],
+        "UpgradeOutput.swift": ["pg_upgrade"],
         "BaseBackup.swift": ["pg_basebackup"], "TransferProgram.swift": ["pg_basebackup"],
         "ClosedStandby.swift": ["pg_waldump"], "Rewind.swift": ["pg_rewind"],
         "ScratchCluster.swift": ["pg_restore", "pg_upgrade"], "PrimaryAccess.swift": ["psql", "libpq"],
@@ -27,7 +28,7 @@ import Testing
     ]
     /// These texts exist only in some versions.
     private static let versions: [String: ClosedRange<Int>] = [
-        "RADIUS secret": 14...18, "BufferPin": 14...18, "BufferCleanup": 19...99,
+        "RADIUS secret": 14...18, "In database": 15...99, "BufferPin": 14...18, "BufferCleanup": 19...99,
     ]
 
     private static func isExpected(_ text: String) -> Bool {

@@ -112,7 +112,8 @@ struct CollationCheck {
     private static func isCurrent(_ visit: Visit, _ record: CollationRecord) -> Bool {
         zip(visit.uses, visit.changes).allSatisfy { use, change in
             guard let entry = record.entries[use.key] else { return false }
-            return entry.behaviour == use.behaviour && (entry.changedAt == nil || entry.changedAt == change)
+            return entry.behaviour.matches(use.behaviour)
+                && (entry.changedAt == nil || entry.changedAt == change)
         }
     }
 
@@ -121,12 +122,11 @@ struct CollationCheck {
         guard let first = all.first else { return nil }
         let lists = all.prefix(3).map { "in the database \($0.database): \($0.indexes.names)" }
         let more = all.count > 3 ? "; and in \(all.count - 3) more databases" : ""
-        let isBlocking = first.indexes.statements.contains(#/reindex index (?!concurrently )/#)
         return RemainingWork(
             .reindex,
             "a collation has changed since these indexes were built, so they may miss rows and admit "
                 + "duplicates; " + lists.joined(separator: "; ") + more,
-            remedy: (isBlocking
+            remedy: (first.indexes.isBlocking
                 ? "a reindex without 'concurrently' blocks its table, so choose a quiet time; " : "")
                 + "on the primary, in the database \(first.database), run one statement at a time: "
                 + first.indexes.statements)
