@@ -111,7 +111,7 @@ final class StatusQuery {
     private func rewriteControlFile(after error: PostgresError, _ session: Connection) {
         guard error.message.contains(ControlData.checksumError) else { return }
         var fields: [(String, String)] = []
-        do { _ = try session.command("checkpoint", until: .after(Self.budget)) } catch {
+        do { try session.checkpoint(until: .after(Self.budget)) } catch {
             fields = [("error", "\(error)")]
         }
         filesWarning.log("the control file is damaged, so a checkpoint is made to rewrite it", fields)

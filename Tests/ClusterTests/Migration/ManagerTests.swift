@@ -49,7 +49,7 @@ extension RealPostgres {
                 for member in move.standbys { try move.type("repmgr", block: 1, on: member) }
                 try move.adoptAll(keeping: ["mine"])
                 let advice = try move.type("5. Afterwards", on: move.primary, mayFail: true)
-                #expect(advice.contains("drop database repmgr; drop role repmgr"), "\(advice)")
+                #expect(advice.contains("drop extension repmgr. If the database"), "\(advice)")
                 for statement in ["drop database repmgr", "drop role repmgr"] {
                     try move.ask(statement, on: move.primary)
                 }

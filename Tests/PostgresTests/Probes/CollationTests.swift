@@ -89,6 +89,11 @@ struct CollationTests {
                     if indexes.count > 1 { try a.followRemedy() }
                     #expect(try a.checkCollations().passed.map(\.check) == [.collations])
                 }
+                // The manual gives this statement to an operator who has verified the indexes.
+                try a.falsifyRecord(of: .order)
+                #expect(try a.staleIndexes().count == 5)
+                try a.sql("alter role matriarch_admin reset matriarch.collations")
+                #expect(try a.staleIndexes() == [])
             }
         }
     }

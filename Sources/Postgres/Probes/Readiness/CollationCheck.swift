@@ -23,6 +23,8 @@ struct CollationCheck {
     private var fault: ReadinessFault?
     private var work: RemainingWork?
     private var warning = ThrottledWarning()
+    /// The last round had no time for all databases. The member counts as unchecked until one has.
+    private(set) var needsMoreTime = false
 
     /// The libraries or the locales may have changed.
     mutating func forget() { circumstances = nil }
@@ -31,6 +33,7 @@ struct CollationCheck {
     mutating func run(_ session: Connection?, at instance: PostgresInstance, _ report: inout ReadinessReport)
     {
         var gap: String? = "Postgres takes no session"
+        needsMoreTime = false
         do throws(PostgresError) {
             if let session { gap = try survey(session, at: instance, until: .after(.seconds(1))) }
         } catch { gap = error.firstSentence }
@@ -93,6 +96,7 @@ struct CollationCheck {
         }
         if record != before { try record.write(by: session, until: .after(Self.timeout)) }
         if isComplete { return nil }
+        needsMoreTime = tour.failure == nil
         let failure = tour.failure.map { "; in \($0.database): \($0.error.firstSentence)" } ?? ""
         return "the collations of \(checked.count) of \(databases.count) databases are checked\(failure)"
     }

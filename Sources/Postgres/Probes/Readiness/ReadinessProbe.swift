@@ -141,7 +141,8 @@ public final class ReadinessProbe: Sendable {
         guard let report, postmaster.isRunning, !postmaster.isStopping,
             report.isFlawless || self.request.withLock({ $0.plan }) == plan
         else { return before }
-        let pause = report.isFlawless ? ReadinessReport.interval : before.pause
+        var pause = report.isFlawless ? ReadinessReport.interval : before.pause
+        if memory.collations.needsMoreTime { pause = Self.lookInterval }
         memory.pause = report.isFlawless ? Self.firstPause : min(before.pause * 2, ReadinessReport.interval)
         (memory.request, memory.dueAt) = (request, Deadline.after(pause))
         memory.postmaster = postmaster.entry.name
