@@ -2,39 +2,65 @@ internal import Platform
 
 /// Finds out which indexes of one database rely on which collations (docs/internals/differences.md).
 struct CollationCatalog {
-    /// The indexes of one database that were built before their collations changed.
-    struct StaleIndexes: Equatable {
-        var names: String
-        /// The statements that rebuild them.
-        var statements: String
-        /// One of the statements locks its table.
-        var isBlocking: Bool
-        /// The `CollationUse.key` of each collation that has such indexes.
-        var keys: Set<String>
+    /// An index, or a partitioned table, that relies on a collation.
+    struct Relation: Hashable {
+        /// The quoted name with its schema.
+        let name: String
+        /// The index belongs to an exclusion constraint, so it can't be rebuilt concurrently.
+        let isExclusion: Bool
+        /// The `CollationUse.key` of the collation.
+        let key: String
     }
 
-    /// A session in the database.
-    let session: Connection
+    private let session: Connection
     /// The time for one statement.
-    let timeout: Duration
+    private let timeout: Duration
 
-    /// Defines `dependency`, which has a row for each index, aspect and collation. 100 is the OID of the
-    /// database's default collation, and 16384 the first OID of users' objects.
+    /// - Parameter session: a session in the database, whose encoding is changed.
+    init(_ session: Connection, timeout: Duration) throws(PostgresError) {
+        (self.session, self.timeout) = (session, timeout)
+        try session.readNamesAsUTF8(until: .after(timeout))
+    }
+
+    /// Defines `dependency`, which has a row for each index, aspect and collation. A partition key counts
+    /// like an index. 100 is the OID of the database's default collation, and 16384 the first OID of users'
+    /// objects.
     ///
     /// PostgreSQL records the collations of an index's columns only. Those of its expressions and of its
-    /// predicate are read from their node trees, where each node begins with a brace.
+    /// predicate are read from their node trees, where each node begins with a brace. Those inside an array,
+    /// a range or a row are found by taking the column's type apart.
     private static let dependencies = #"""
         user_index as (
-            select indexrelid as index, indcollation, indclass, concat(indexprs, indpred) as tree
+            select indexrelid as index, indcollation as colls, indclass as classes,
+                   concat(indexprs, indpred) as tree, indrelid as owner, indkey as columns
             from pg_index join pg_class c on c.oid = indexrelid
             where indexrelid >= 16384 and indisvalid and relpersistence <> 't'
                   and relnamespace <> 'pg_toast'::regnamespace
+            union all
+            select partrelid, case when partstrat = 'r' then partcollation end, partclass,
+                   concat(partexprs), partrelid, partattrs
+            from pg_partitioned_table
         ), index_column as (
-            select index, position, coll, opcname, opcintype, amname
+            select index, coll, opcname, opcintype, amname,
+                   case when col = 0 then index else owner end as relation,
+                   case when col = 0 then position else col end as attnum
             from user_index
-                 cross join unnest(indcollation::oid[], indclass::oid[])
-                     with ordinality k (coll, class, position)
+                 cross join unnest(colls::oid[], classes::oid[], columns::int2[])
+                     with ordinality k (coll, class, col, position)
                  join pg_opclass o on o.oid = class join pg_am am on am.oid = opcmethod
+        ), index_part (index, amname, type, coll) as (
+            select index, amname, atttypid, 0::oid
+            from index_column i join pg_attribute a on a.attrelid = relation and a.attnum = i.attnum
+            where opcintype::regtype::text in ('anyarray', 'anyrange', 'anymultirange', 'record')
+            union
+            select index, amname, part.type, part.coll
+            from index_part join pg_type t on t.oid = type cross join lateral (
+                select greatest(typbasetype, typelem), 0::oid where greatest(typbasetype, typelem) <> 0
+                union all select atttypid, attcollation from pg_attribute
+                          where attrelid = typrelid and attnum > 0
+                union all select rngsubtype, rngcollation from pg_range
+                          where t.oid in (rngtypid, rngmultitypid)
+            ) part (type, coll)
         ), index_call as (
             select index, substring(node from ':inputcollid (\d+)')::oid as coll, prosrc,
                    p.oid is null or p.oid >= 16384 as is_unknown
@@ -46,17 +72,16 @@ struct CollationCatalog {
             where not collisdeterministic or amname <> 'hash' and opcname !~ '_(pattern|trgm)_ops$'
             union select index, 'order', 100 from index_column
             where opcintype = 'jsonb'::regtype and amname = 'btree'
-            union select index, 'order', coalesce(rngcollation, field.attcollation)
-            from index_column join pg_attribute a on a.attrelid = index and a.attnum = position
-                 join pg_type t on t.oid = a.atttypid left join pg_range on rngtypid = t.oid
-                 left join pg_attribute field on field.attrelid = t.typrelid
-            where opcintype in ('anyrange'::regtype, 'record'::regtype)
+            union select index, 'order', case when type = 'jsonb'::regtype then 100 else coll end
+            from index_part where amname <> 'hash'
             union select index, 'order', coll from index_call join pg_collation c on c.oid = coll
             where is_unknown or not collisdeterministic
                   or prosrc ~ '^(text_|bpchar|array_)(lt|le|gt|ge)$|cmp$|_larger$|_smaller$'
             union select index, 'case', coll from index_call
             where is_unknown or prosrc ~ '^(lower|upper|initcap|casefold|unicode_.*)$|regex|icn?like'
             union select index, 'case', 100 from index_column where opcname ~ 'citext'
+            union select index, 'case', 100 from index_part join pg_type t on t.oid = type
+            where typname = 'citext'
             union select index, 'words', 100 from index_call where prosrc ~ 'to_ts(vector|query)'
             union select index, 'words', 100 from index_column where opcname ~ 'ltree' and amname = 'gist'
             union select index, 'trigrams', 100 from index_column where opcname ~ '_trgm_ops$'
@@ -92,14 +117,13 @@ struct CollationCatalog {
     /// before the first index is built. The locales `C` and `POSIX` are the same everywhere.
     private var usesQuestion: String {
         """
-        with \(Self.dependencies), used as (
-            select aspect, coll, \(HealthQuestion.someNames) as indexes
-            from dependency join pg_class on oid = index and relkind = 'i'
-            where coll <> 0 group by aspect, coll
-            union all select 'order', 100, null
-            where not exists (select from dependency join pg_class on oid = index and relkind = 'i'
-                              where aspect = 'order' and coll = 100))
-        select aspect, coll, indexes,
+        with recursive \(Self.dependencies), used as (
+            select aspect, coll, bool_or(is_needed) as is_needed from (
+                select aspect, coll, true as is_needed
+                from dependency join pg_class on oid = index and relkind in ('i', 'p') where coll <> 0
+                union all select 'order', 100, false) found
+            group by aspect, coll)
+        select aspect, coll, is_needed,
                concat_ws(' ', aspect, provider, name,
                          case when aspect in ('words', 'trigrams') then ctype end,
                          rules, getdatabaseencoding(), case when coll = 100 then 'default' end),
@@ -113,7 +137,7 @@ struct CollationCatalog {
              lateral (select case when provider = 'c' and aspect <> 'order' then ctype
                                   else locale end) n (name)
         where (provider <> 'c' or name not in ('C', 'POSIX'))
-              and (indexes is not null or name !~* '^c([.]|$)')
+              and (is_needed or name !~* '^c([.]|$)')
         order by aspect, coll
         """
     }
@@ -134,16 +158,18 @@ struct CollationCatalog {
                 CollationUse(
                     aspect: aspect, key: key, oid: oid, locale: row[4] ?? "",
                     behaviour: .init(version: row[5], digest: digest), outdatedVersion: row[6],
-                    indexes: row[2]))
+                    isNeeded: row[2] == "t"))
         }
         return uses
     }
 
     /// Works only on a primary, because it uses up one OID.
-    func now() throws(PostgresError) -> CollationRecord.Moment {
-        let row = try rows(
+    static func now(by session: Connection, until deadline: Deadline) throws(PostgresError)
+        -> CollationRecord.Moment
+    {
+        let row = try session.query(
             "select pg_nextoid('pg_class', 'oid', 'pg_class_oid_index'), "
-                + "pg_snapshot_xmax(pg_current_snapshot())::xid"
+                + "pg_snapshot_xmax(pg_current_snapshot())::xid", until: deadline
         ).first
         guard let oid = row?[0].flatMap({ UInt32($0) }), let xid = row?[1].flatMap({ UInt32($0) }) else {
             throw .refused("asking for the next OID", "no answer")
@@ -151,52 +177,63 @@ struct CollationCatalog {
         return CollationRecord.Moment(oid: oid, xid: xid)
     }
 
+    func now() throws(PostgresError) -> CollationRecord.Moment {
+        try Self.now(by: session, until: .after(timeout))
+    }
+
+    /// The indexes and partitioned tables that rely on these collations.
+    func relations(relyingOn uses: [CollationUse]) throws(PostgresError) -> [Relation] {
+        try relations(
+            uses.map { ($0, CollationRecord.Moment(oid: 0, xid: 0)) },
+            where: "relkind in ('i', "
+                + "'p')")
+    }
+
+    /// The indexes that were built before their collations changed.
+    ///
     /// An index counts as rebuilt if its file number was given out since the change. The counter of OIDs
     /// wraps around, so the transaction that wrote its row in `pg_class` must be later than the change too.
-    ///
-    /// The index of an exclusion constraint can't be rebuilt concurrently.
-    func staleIndexes(of uses: [CollationUse], by record: CollationRecord) throws(PostgresError)
-        -> StaleIndexes?
+    func staleIndexes(of uses: [CollationUse], by record: CollationRecord) throws(PostgresError) -> [Relation]
     {
-        let changed = uses.compactMap { use in record.entries[use.key]?.changedAt.map { (use, $0) } }
-        if changed.isEmpty { return nil }
-        let changes = changed.enumerated().map { number, change in
+        let changes = uses.compactMap { use in record.entries[use.key]?.changedAt.map { (use, $0) } }
+        if changes.isEmpty { return [] }
+        let condition = """
+            relkind = 'i' and (age(c.xmin) > age(first_xid) or
+                (relfilenode::int8 - first_oid) & 4294967295 > (\(try now().oid) - first_oid) & 4294967295)
+            """
+        return try relations(changes, where: condition)
+    }
+
+    private func relations(_ changes: [(CollationUse, CollationRecord.Moment)], where condition: String)
+        throws(PostgresError) -> [Relation]
+    {
+        if changes.isEmpty { return [] }
+        let values = changes.enumerated().map { number, change in
             "(\(number), '\(change.0.aspect.rawValue)', \(change.0.oid)::oid, \(change.1.oid)::int8, "
                 + "'\(change.1.xid)'::xid)"
         }
-        let row = try rows(
+        let question = """
+            with recursive \(Self.dependencies)
+            select c.oid::regclass::text collate "C", indisexclusion, number
+            from dependency join (values \(values.joined(separator: ", ")))
+                     change (number, aspect, coll, first_oid, first_xid) using (aspect, coll)
+                 join pg_class c on c.oid = index left join pg_index on indexrelid = index
+            where \(condition) order by 1
             """
-            with \(Self.dependencies), stale as (
-                select c.oid, number, indisexclusion
-                from dependency join (values \(changes.joined(separator: ", ")))
-                         change (number, aspect, coll, first_oid, first_xid) using (aspect, coll)
-                     join pg_class c on c.oid = index and relkind = 'i' join pg_index on indexrelid = index
-                where (relfilenode::int8 - first_oid) & 4294967295
-                          > (\(try now().oid) - first_oid) & 4294967295
-                      or age(c.xmin) > age(first_xid))
-            select \(HealthQuestion.someNames),
-                   (select string_agg(distinct number::text, ' ') from stale),
-                   case when count(*) filter (where not indisexclusion) > 10
-                        then 'reindex database concurrently ' || quote_ident(current_database())
-                        else array_to_string((array_agg(
-                            'reindex index ' || case when indisexclusion then '' else 'concurrently ' end
-                                || oid::regclass
-                            order by indisexclusion, oid::regclass::text))[1:10], '; ') end,
-                   bool_or(indisexclusion) and count(*) filter (where not indisexclusion) <= 10
-            from (select distinct oid, indisexclusion from stale) found having count(*) > 0
-            """
-        ).first
-        guard let row else { return nil }
-        let numbers = (row[1] ?? "").split(separator: " ").compactMap { Int($0) }
-        return StaleIndexes(
-            names: row[0] ?? "", statements: row[2] ?? "",
-            isBlocking: row[3] == "t", keys: Set(numbers.map { changed[$0].0.key }))
+        return try rows(question).map { row in
+            let use = changes[row[2].flatMap { Int($0) } ?? 0].0
+            return Relation(name: row[0] ?? "", isExclusion: row[1] == "t", key: use.key)
+        }
     }
 
     /// The OIDs of the indexes that are reported when the case of letters changes.
     func indexesThatRelyOnCase() throws(PostgresError) -> [String] {
-        try rows("with \(Self.dependencies) select index from dependency where aspect = 'case' and coll <> 0")
-            .compactMap { $0[0] }
+        let question = """
+            with recursive \(Self.dependencies)
+            select index from dependency join pg_index on indexrelid = index
+            where aspect = 'case' and coll <> 0
+            """
+        return try rows(question).compactMap { $0[0] }
     }
 
     private func rows(_ question: String) throws(PostgresError) -> [[String?]] {

@@ -23,6 +23,9 @@ struct CollationRecord: Codable, Equatable {
     struct Moment: Codable, Equatable {
         var oid: UInt32
         var xid: UInt32
+
+        /// Both counters wrap around, so a moment that lies too far back would make every index look old.
+        func isComparable(with now: Moment) -> Bool { max(now.oid &- oid, now.xid &- xid) < 1 << 30 }
     }
 
     struct Entry: Codable, Equatable {

@@ -28,8 +28,8 @@ struct CollationUse: Equatable {
     var behaviour: CollationRecord.Behaviour
     /// The version in PostgreSQL's catalog, if it is not this machine's version.
     var outdatedVersion: String?
-    /// The first names of the indexes that rely on it; nil when there is no such index.
-    var indexes: String?
+    /// Whether an index or a partition key relies on it.
+    var isNeeded: Bool
 }
 
 extension CollationUse.Aspect {

@@ -10,8 +10,6 @@ struct Conversion {
     private var instance: PostgresInstance { context.instance }
     private var files: UpgradeFiles { UpgradeFiles(instance: instance) }
     private var roleFile: String { files.place.directory + "/role" }
-    /// Exists if the old version archives its WAL.
-    private var archiveMarker: String { files.place.directory + "/archives" }
     /// Has a line for each `UpgradeOutput.watchedIndex`.
     private var watchedIndexesFile: String { files.place.directory + "/watched-indexes" }
 
@@ -32,7 +30,7 @@ struct Conversion {
         )
         try writeOldSettings(settings + source.archiveMode)
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
-        if source.archives { try Files.replaceDurably(archiveMarker, []) }
+        if source.archives { try Files.replaceDurably(files.archiveMarker, []) }
         try recordStateBeforeUpgrade()
         try PrepareStop(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
@@ -55,7 +53,7 @@ struct Conversion {
         let watched = try instance.databases(session, until: deadline).flatMap { database in
             let session = try Connection.open(
                 instance.localParameters, inOneOf: [database.name], until: .after(.seconds(15)))
-            return try CollationCatalog(session: session, timeout: UpgradeSource.queryTimeout)
+            return try CollationCatalog(session, timeout: UpgradeSource.queryTimeout)
                 .indexesThatRelyOnCase().map { UpgradeOutput.watchedIndex($0, in: database.name) + "\n" }
         }
         try Files.replaceDurably(watchedIndexesFile, Array(watched.joined().utf8))
@@ -94,7 +92,7 @@ struct Conversion {
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.
-        if Files.exists(archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
+        if Files.exists(files.archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
             throw PostgresError.refused(
                 "the WAL from \(name) on is not archived", "repair the archive, and upgrade again")
         }

@@ -21,6 +21,8 @@ struct UpgradeFiles {
     var oldSettings: String { place.directory + "/old" }
     /// What the primary has packed for the standbys, or what a standby has fetched.
     var catalogArchive: String { place.directory + "/parcel" }
+    /// Exists if the old version archives its WAL.
+    var archiveMarker: String { place.directory + "/archives" }
     private var recordFile: String { place.directory + "/stage" }
     /// Has a line for each warning of pg_upgrade.
     private var warningsFile: String { place.directory + "/warnings" }
@@ -43,6 +45,9 @@ struct UpgradeFiles {
         }
         return Record(stage: stage, formerSystem: former, programs: lines[5])
     }
+
+    /// Whether the next stop is the old version's last, so that its WAL can't be archived afterwards.
+    var needsAllWALArchived: Bool { Files.exists(archiveMarker) && (try? record())?.stage.step == .prepared }
 
     /// Makes the warnings part of the stage `converted`.
     func keep(warnings: [String]) throws {

@@ -44,7 +44,10 @@ struct UpgradeOutput {
                 found[found.count - 1].append(line)
             }
         }
+        // The server repeats its warnings for each session.
+        var seen: Set<String> = []
         return found.map { $0.flatMap { $0.split(whereSeparator: \.isWhitespace) }.joined(separator: " ") }
+            .filter { seen.insert($0).inserted }
     }
 
     /// Keeps the output and the files. `delete_old_cluster.sh` is not kept on purpose: the directory that it

@@ -113,6 +113,7 @@ struct UpgradeSource {
     {
         let session = try Connection.open(
             instance.localParameters, inOneOf: [database], until: .after(.seconds(5)))
+        try session.readNamesAsUTF8(until: .after(Self.queryTimeout))
         for name in try Self.rows("select extname from pg_extension", by: session).joined() {
             extensions[name, default: []].append(database)
         }

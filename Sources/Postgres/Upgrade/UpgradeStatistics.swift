@@ -45,28 +45,38 @@ struct UpgradeStatistics {
     /// - Returns: a sentence for each table that can't be analyzed.
     private func analyzeRest(of database: String, withPlainTables: Bool) throws -> [String] {
         func open() throws -> Connection {
-            try Connection.open(instance.localParameters, inOneOf: [database], until: .after(.seconds(15)))
+            let deadline = Deadline.after(.seconds(15))
+            let session = try Connection.open(instance.localParameters, inOneOf: [database], until: deadline)
+            try session.readNamesAsUTF8(until: deadline)
+            return session
         }
         var session = try open()
         let hasOnly = session.version.has(.analyzeOnly)
         let question = """
-            select oid::regclass from pg_class
+            select oid, oid::regclass from pg_class
             where relpersistence <> 't' and (relkind = 'p' and (\(hasOnly) or not relispartition)
                                              or \(withPlainTables) and relkind in ('r', 'm'))
-            order by relkind = 'p', oid
+            order by relkind = 'p', 1
             """
         var failures: [String] = []
-        for table in try UpgradeSource.rows(question, by: session).joined() {
+        for row in try UpgradeSource.rows(question, by: session) {
+            let (oid, table) = (row[0], row[1])
             context.tell(.progress("\(table) in the database \(database) is being analyzed"))
-            do {
-                try session.stream("analyze \(hasOnly ? "only " : "")\(table)", until: context.cancellation) {
-                    _ in
-                }
-            } catch let error as PostgresError where error.state.map({ !Self.mayPass($0) }) == true {
+            // The server fills the name in, because a name in SQL_ASCII need not be valid text.
+            let statement =
+                "do $$ begin execute 'analyze \(hasOnly ? "only " : "")' || \(oid)::regclass; "
+                + "end $$"
+            do { try session.stream(statement, until: context.cancellation) { _ in } } catch let error
+                as PostgresError where error.state.map({ !Self.mayPass($0) }) == true
+            {
                 session = try open()
                 // The table may have been dropped meanwhile.
-                let lookup = try session.query("select to_regclass($1)", [table], until: .after(.seconds(15)))
-                if lookup.value == nil { continue }
+                if try UpgradeSource.rows(
+                    "select 1 from pg_class where "
+                        + "oid = \(oid)", by: session
+                ).isEmpty {
+                    continue
+                }
                 failures.append(
                     "The table \(table) in the database \(database) has no statistics, because ANALYZE "
                         + "fails: "

@@ -81,10 +81,11 @@ extension Node {
                 && [.cloning, .rewinding].contains(report(of: member.id)?.report.dataState)
         }
         let reindexing = misreading(of: target).map {
-            AnswerLine.warning("indexes must be rebuilt after this switchover: \($0.reason)")
+            "indexes must be rebuilt after this switchover: \($0.reason)"
         }
+        let changes = differences(of: target, from: me).map { $0.text(on: target.name, and: me.name) }
         return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
-            + (reindexing.map { [$0] } ?? [])
+            + ([reindexing].compactMap { $0 } + changes).map(AnswerLine.warning)
             + copies.map { .warning("\($0.id) must begin its copy anew if it reads from \(me) or \(target)") }
     }
 

@@ -61,7 +61,7 @@ extension RealPostgres {
                 """)
             let defaults = """
                 select string_agg(entry, ' ' order by entry) from pg_db_role_setting, unnest(setconfig) entry
-                where setrole = 0 or setrole = 'matriarch_admin'::regrole
+                where (setrole = 0 or setrole = 'matriarch_admin'::regrole) and entry !~ '^matriarch[.]'
                 """
             let before = try node.value(defaults)
             let said = try node.upgrade()

@@ -58,6 +58,11 @@ struct CollationTests {
         create index documents on t (j);
         create index pairs on t (p);
         create index insensitive on t using hash (c);
+        create type wrapped as (e citext[]);
+        create table nested (a citext[], w wrapped, d jsonb[]);
+        create index in_array on nested using hash (a);
+        create index in_row on nested using hash (w);
+        create index in_documents on nested (d);
         create index words on t using gin (to_tsvector('english', name));
         create index trigrams on t using gin (name gin_trgm_ops);
         alter table t add constraint spans exclude using gist (s with &&)
@@ -71,8 +76,9 @@ struct CollationTests {
                 _ = try a.open().command(Self.schema, until: .after(.seconds(60)))
                 #expect(try a.checkCollations().passed.map(\.check) == [.collations])
                 let relying: [(CollationUse.Aspect, Set<Substring>)] = [
-                    (.order, ["by_name", "less", "documents", "pairs", "spans"]),
-                    (.letterCase, ["lowered", "insensitive"]), (.words, ["words"]), (.trigrams, ["trigrams"]),
+                    (.order, ["by_name", "less", "documents", "pairs", "spans", "in_documents"]),
+                    (.letterCase, ["lowered", "insensitive", "in_array", "in_row"]), (.words, ["words"]),
+                    (.trigrams, ["trigrams"]),
                 ]
                 for (aspect, indexes) in relying {
                     try a.falsifyRecord(of: aspect)
@@ -91,7 +97,7 @@ struct CollationTests {
                 }
                 // The manual gives this statement to an operator who has verified the indexes.
                 try a.falsifyRecord(of: .order)
-                #expect(try a.staleIndexes().count == 5)
+                #expect(try a.staleIndexes().count == 6)
                 try a.sql("alter role matriarch_admin reset matriarch.collations")
                 #expect(try a.staleIndexes() == [])
             }
@@ -119,6 +125,8 @@ struct CollationTests {
                 // Without an index the difference does no harm.
                 try a.sql("drop table names")
                 #expect(try faults() == [] && !b.report.areCollationsUnchecked)
+                try a.sql("create table parted (name text) partition by range (name)")
+                #expect(try faults().first?.hasSuffix(": public.parted") == true)
             }
         }
     }
@@ -151,6 +159,35 @@ struct CollationTests {
                 #expect(try findings() == [] && a.staleIndexes() == ["sorted"])
                 try a.followRemedy()
                 #expect(try a.staleIndexes() == [])
+            }
+        }
+    }
+
+    @Test(.requiresPostgres) func aDatabaseThatIsClosedForAWhileStillNeedsItsRebuild() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                guard try a.hasICU() else { return }
+                try a.sql("create database latin template template0 encoding 'LATIN1' locale 'C'")
+                func inLatin(_ statement: String) throws {
+                    let session = try a.open(["dbname": "latin"])
+                    try session.readNamesAsUTF8(until: .after(.seconds(30)))
+                    _ = try session.command(statement, until: .after(.seconds(30)))
+                }
+                try inLatin(#"create table t (n text collate "en-x-icu"); create index "größe" on t (n)"#)
+                _ = try a.checkCollations()
+                try a.falsifyRecord(of: .order)
+                let work = try #require(try a.checkCollations().remainingWork.first)
+                #expect(work.cause.hasSuffix(#"in the database latin: public."größe""#))
+                for option in ["is_template", "allow_connections"] {
+                    try a.sql("alter database latin \(option) \(option == "is_template")")
+                    _ = try a.checkCollations()
+                    try a.sql("alter database latin \(option) \(option != "is_template")")
+                    #expect(try a.checkCollations().remainingWork == [work])
+                }
+                try inLatin(String(try #require(work.remedy.split(separator: ": ").last)))
+                #expect(try a.checkCollations().remainingWork == [])
             }
         }
     }

@@ -94,8 +94,10 @@ struct Stragglers {
         return title.split(separator: " ").joined(separator: " ")
     }
 
-    /// Ends the archive command and not the archiver, which keeps the file for after the next start.
+    /// Ends the archive command and not the archiver, which keeps the file for after the next start. A
+    /// major upgrade has no such start, and would be abandoned, so its stop waits for the command.
     private mutating func hurryArchiver(_ archiver: ProcessTable.Entry) -> String? {
+        if UpgradeFiles(instance: instance).needsAllWALArchived { return nil }
         let commands = (try? ProcessTable.children(of: archiver.pid)) ?? []
         var isFirst = false
         for command in commands {

@@ -1,4 +1,3 @@
-internal import Consensus
 internal import Platform
 internal import Supervision
 
@@ -7,40 +6,65 @@ internal import Supervision
 struct CollationCheck {
     private struct Visit {
         var uses: [CollationUse]
-        /// On the primary: the changes for which `stale` was looked for, in the order of `uses`.
+        /// On the primary: the changes for which stale indexes were looked for, in the order of `uses`.
         var changes: [CollationRecord.Moment?] = []
-        var stale: CollationCatalog.StaleIndexes?
+        /// On the primary: the stale indexes. On a standby: what relies on a collation that differs.
+        var affected: [CollationCatalog.Relation]
     }
 
     /// The time for one statement. Hashing a sample takes longer than a login.
     private static let timeout = Duration.seconds(10)
+    /// The time for the visits of one round, and of one that an operator waits for.
+    private static let (roundTime, thoroughRoundTime) = (Duration.seconds(1), Duration.seconds(8))
 
     private var tour = DatabaseVisits<Visit>()
     private var digests: [String: String] = [:]
-    /// The role and the libraries that the visits were made with.
-    private var circumstances: (isPrimary: Bool, libraries: String)?
-    /// These stand until a later round has been able to look.
-    private var fault: ReadinessFault?
-    private var work: RemainingWork?
+    /// The libraries that the visits were made with; nil makes all visits due.
+    private var libraries: String?
+    private var isPrimary = false
+    /// The last visit of each database in this role. Its findings stand until a later visit has succeeded.
+    private var lastVisits: [String: Visit] = [:]
+    private var record = CollationRecord()
     private var warning = ThrottledWarning()
-    /// The last round had no time for all databases. The member counts as unchecked until one has.
+    /// The last round had no time for all databases.
     private(set) var needsMoreTime = false
 
     /// The libraries or the locales may have changed.
-    mutating func forget() { circumstances = nil }
+    mutating func forget() { libraries = nil }
 
     /// - Parameter session: nil when Postgres takes none.
-    mutating func run(_ session: Connection?, at instance: PostgresInstance, _ report: inout ReadinessReport)
-    {
+    mutating func run(
+        _ session: Connection?, at instance: PostgresInstance, thoroughly: Bool = false,
+        _ report: inout ReadinessReport
+    ) {
         var gap: String? = "Postgres takes no session"
         needsMoreTime = false
+        let end = Deadline.after(thoroughly ? Self.thoroughRoundTime : Self.roundTime)
         do throws(PostgresError) {
-            if let session { gap = try survey(session, at: instance, until: .after(.seconds(1))) }
+            if let session { gap = try survey(session, at: instance, until: end) }
         } catch { gap = error.firstSentence }
-        report.remainingWork += work.map { [$0] } ?? []
+        let (memory, affected) = (
+            CollationMemory(instance: instance), AffectedRelations(lastVisits.mapValues(\.affected))
+        )
+        let listing =
+            keep(affected, at: instance).map { "\($0) on that member has the complete list; " } ?? ""
+        let fault = isPrimary ? nil : fault(affected, listing: listing)
+        if isPrimary, let affected {
+            let cause =
+                "a collation has changed since these indexes were built, so they may miss rows and admit "
+                + "duplicates; \(affected.summary)"
+            report.remainingWork.append(RemainingWork(.reindex, cause, remedy: listing + affected.rebuilding))
+        }
         if let fault {
             report.faults.append(fault)
-        } else if let gap = gap ?? work.map({ _ in "indexes must be rebuilt" }) {
+        } else if let gap, memory.isOutdated, needsMoreTime {
+            let reason = "its libraries have changed, and only \(gap)"
+            report.faults.append(
+                ReadinessFault(
+                    .pending, reason,
+                    remedy: "wait until the check has "
+                        + "finished"))
+        } else if let gap = gap ?? affected.map({ _ in "indexes must be rebuilt" }) {
             report.unproven.append((.collations, gap))
         } else {
             report.passed.append((.collations, "the collations are those that the indexes were built with"))
@@ -49,11 +73,28 @@ struct CollationCheck {
         guard fault != nil || gap == nil && !report.faults.contains(where: { $0.isOf(.programs) }) else {
             return
         }
-        do {
-            try CollationMemory(instance: instance).remember(
-                passedWith: fault == nil ? circumstances?.libraries : nil)
-        } catch {
+        do { try memory.remember(passedWith: fault == nil ? libraries : nil) } catch {
             warning.log("the result of the check of collations can't be kept", [("error", "\(error)")])
+        }
+    }
+
+    /// Writes all names into a file, because a message has room for only a few.
+    ///
+    /// - Returns: the file's path; nil when there is no such file.
+    private mutating func keep(_ affected: AffectedRelations?, at instance: PostgresInstance) -> String? {
+        guard let directory = instance.logDirectory else { return nil }
+        let path = directory + "/affected-indexes.txt"
+        do {
+            guard let affected else {
+                if Files.exists(path) { try Files.removeDurably(path) }
+                return nil
+            }
+            try Files.makeDirectory(directory)
+            try Files.replace(path, affected.list)
+            return path
+        } catch {
+            warning.log("the list of affected indexes can't be kept", [("error", "\(error)")])
+            return nil
         }
     }
 
@@ -65,40 +106,37 @@ struct CollationCheck {
     {
         let deadline = Deadline.after(Self.timeout)
         let isPrimary = try session.query("select pg_is_in_recovery()", until: deadline).value == "f"
-        let present = (isPrimary, CollationMemory(instance: instance).libraries)
-        if circumstances.map({ $0 != present }) ?? true {
-            (circumstances, digests) = (present, [:])
+        if isPrimary != self.isPrimary { (self.isPrimary, lastVisits, libraries) = (isPrimary, [:], nil) }
+        if case let present = CollationMemory(instance: instance).libraries, present != libraries {
+            (libraries, digests) = (present, [:])
             tour.forget()
         }
         let databases = try instance.databases(session, until: deadline).map(\.name)
-        var record = try CollationRecord(readBy: session, until: deadline)
-        let before = record
+        // These users' databases are templates or allow no connections, perhaps only for a moment.
+        let question = "select datname from pg_database where oid >= 16384 and datconnlimit <> -2"
+        let skipped = Set(try session.query(question, until: deadline).firstColumn).subtracting(databases)
+        let before = try CollationRecord(readBy: session, until: deadline)
+        record = before
         tour.run(databases, until: end) { visit in
-            isPrimary
-                ? visit.stale == nil && Self.isCurrent(visit, before) : Self.difference(visit, before) == nil
+            visit.affected.isEmpty
+                && (isPrimary ? Self.isCurrent(visit, before) : Self.differing(visit.uses, before).isEmpty)
         } visit: { database, _ throws(PostgresError) in
             let session = try Connection.open(
                 instance.quietParameters, inOneOf: [database], until: .after(ReadinessProbe.timeout))
-            let catalog = CollationCatalog(session: session, timeout: Self.timeout)
+            let catalog = try CollationCatalog(session, timeout: Self.timeout)
             let uses = try catalog.uses(digests: &digests)
-            return isPrimary ? try Self.observe(uses, in: &record, catalog) : Visit(uses: uses)
+            if isPrimary { return try Self.observe(uses, in: &record, catalog) }
+            return Visit(uses: uses, affected: try catalog.relations(relyingOn: Self.differing(uses, before)))
         }
-        let visits = databases.compactMap { name in tour.results[name].map { (database: name, visit: $0) } }
-        let checked = visits.filter { !isPrimary || Self.isCurrent($0.visit, record) }.map(\.database)
-        let isComplete = checked.count == databases.count
-        // After `forget`, an incomplete tour may not have reached the database with the last finding yet.
-        fault = isPrimary ? nil : Self.fault(visits, record) ?? (isComplete ? nil : fault)
-        work = isPrimary ? Self.work(visits) ?? (isComplete ? nil : work) : nil
-        if isPrimary, isComplete {
-            record.prune(
-                used: Set(visits.flatMap { $0.visit.uses.map(\.key) }),
-                withStaleIndexes: Set(visits.flatMap { $0.visit.stale?.keys ?? [] }))
-        }
+        let wanted = isPrimary ? skipped.union(databases) : Set(databases)
+        lastVisits = lastVisits.merging(tour.results) { $1 }.filter { wanted.contains($0.key) }
+        let checked = tour.results.values.count { !isPrimary || Self.isCurrent($0, record) }
+        if isPrimary, checked == databases.count { try prune(isAnySkipped: !skipped.isEmpty, session) }
         if record != before { try record.write(by: session, until: .after(Self.timeout)) }
-        if isComplete { return nil }
+        if checked == databases.count { return nil }
         needsMoreTime = tour.failure == nil
         let failure = tour.failure.map { "; in \($0.database): \($0.error.firstSentence)" } ?? ""
-        return "the collations of \(checked.count) of \(databases.count) databases are checked\(failure)"
+        return "the collations of \(checked) of \(databases.count) databases are checked\(failure)"
     }
 
     // MARK: on the primary
@@ -109,7 +147,7 @@ struct CollationCheck {
         for use in uses { try record.observe(use, now: catalog.now) }
         return Visit(
             uses: uses, changes: uses.map { record.entries[$0.key]?.changedAt },
-            stale: try catalog.staleIndexes(of: uses, by: record))
+            affected: try catalog.staleIndexes(of: uses, by: record))
     }
 
     /// Whether the record has the visit's collations, and no change of theirs that the visit did not know.
@@ -121,41 +159,37 @@ struct CollationCheck {
         }
     }
 
-    private static func work(_ visits: [(database: String, visit: Visit)]) -> RemainingWork? {
-        let all = visits.compactMap { name, visit in visit.stale.map { (database: name, indexes: $0) } }
-        guard let first = all.first else { return nil }
-        let lists = all.prefix(3).map { "in the database \($0.database): \($0.indexes.names)" }
-        let more = all.count > 3 ? "; and in \(all.count - 3) more databases" : ""
-        return RemainingWork(
-            .reindex,
-            "a collation has changed since these indexes were built, so they may miss rows and admit "
-                + "duplicates; " + lists.joined(separator: "; ") + more,
-            remedy: (first.indexes.isBlocking
-                ? "a reindex without 'concurrently' blocks its table, so choose a quiet time; " : "")
-                + "on the primary, in the database \(first.database), run one statement at a time: "
-                + first.indexes.statements)
+    /// A database that was skipped may have stale indexes, so the record keeps what its visit will need.
+    private mutating func prune(isAnySkipped: Bool, _ session: Connection) throws(PostgresError) {
+        let stale = Set(lastVisits.values.flatMap { $0.affected.map(\.key) })
+        guard isAnySkipped else {
+            let used = Set(lastVisits.values.flatMap { $0.uses.map(\.key) })
+            return record.prune(used: used, withStaleIndexes: stale)
+        }
+        guard record.entries.contains(where: { $0.value.changedAt != nil && !stale.contains($0.key) }) else {
+            return
+        }
+        let now = try CollationCatalog.now(by: session, until: .after(Self.timeout))
+        let recent = record.entries.filter { $0.value.changedAt?.isComparable(with: now) == true }
+        record.prune(used: Set(record.entries.keys), withStaleIndexes: stale.union(recent.keys))
     }
 
     // MARK: on a standby
 
-    private static func difference(_ visit: Visit, _ record: CollationRecord) -> (CollationUse, String)? {
-        visit.uses.lazy.filter { $0.indexes != nil }
-            .compactMap { use in record.difference(of: use).map { (use, $0) } }.first
+    private static func differing(_ uses: [CollationUse], _ record: CollationRecord) -> [CollationUse] {
+        uses.filter { $0.isNeeded && record.difference(of: $0) != nil }
     }
 
-    private static func fault(_ visits: [(database: String, visit: Visit)], _ record: CollationRecord)
-        -> ReadinessFault?
-    {
-        for (database, visit) in visits {
-            guard let (use, difference) = difference(visit, record) else { continue }
-            return ReadinessFault(
-                .collations,
-                "the collation \(use.locale) \(difference), so these indexes of the database \(database) may "
-                    + "give wrong results here: \(use.indexes ?? "")",
-                remedy:
-                    "give this member the primary's operating system, locales and PostgreSQL packages, or "
-                    + "continue a planned upgrade as the manual says under \"Operating systems\"")
+    private func fault(_ affected: AffectedRelations?, listing: String) -> ReadinessFault? {
+        let uses = lastVisits.sorted { $0.key < $1.key }.flatMap(\.value.uses)
+        guard let use = Self.differing(uses, record).first, let difference = record.difference(of: use) else {
+            return nil
         }
-        return nil
+        return ReadinessFault(
+            .collations,
+            "the collation \(use.locale) \(difference), so queries on indexes or partitions may give wrong "
+                + "results here" + (affected.map { "; \($0.summary)" } ?? ""),
+            remedy: listing + "give it the primary's operating system, locales and PostgreSQL packages, or "
+                + "continue a planned upgrade as the manual says under \"Operating systems\"")
     }
 }

@@ -132,10 +132,10 @@ public final class ReadinessProbe: Sendable {
         if isThorough || plan.changedAt != before.request.plan?.changedAt { memory.clients.forget() }
         if plan.own != before.request.plan?.own { memory.clients = ClientCheck() }
         if postmaster.entry.name != before.postmaster { memory.checksums = ChecksumCheck() }
-        var report = round(plan, postmaster, &memory)
+        var report = round(plan, postmaster, thoroughly: isThorough, &memory)
         if report?.isFlawless == false {
             Deadline.pause(Self.confirmation)
-            report = round(plan, postmaster, &memory)
+            report = round(plan, postmaster, thoroughly: false, &memory)
         }
         // The next look tries again.
         guard let report, postmaster.isRunning, !postmaster.isStopping,
@@ -151,7 +151,9 @@ public final class ReadinessProbe: Sendable {
     }
 
     /// - Returns: nil when Postgres is starting or stopping.
-    private func round(_ plan: ReadinessPlan, _ postmaster: Postmaster, _ memory: inout Memory)
+    private func round(
+        _ plan: ReadinessPlan, _ postmaster: Postmaster, thoroughly: Bool, _ memory: inout Memory
+    )
         -> ReadinessReport?
     {
         var report = ReadinessReport(takenAt: BootClock.now())
@@ -180,7 +182,7 @@ public final class ReadinessProbe: Sendable {
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
         memory.start.run(server, on: plan.own.member, at: instance, &report)
-        memory.collations.run(opened, at: instance, &report)
+        memory.collations.run(opened, at: instance, thoroughly: thoroughly, &report)
         memory.upgradeWork.run(opened, at: instance, &report)
         SpaceCheck.run(at: instance, stateDirectory: stateDirectory, &report)
         if plan.triesProxy, let proxy { ClientCheck.tryProxy(at: proxy, on: plan.own.member, &report) }

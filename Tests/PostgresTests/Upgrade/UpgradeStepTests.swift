@@ -6,7 +6,30 @@ import Testing
 @testable import Postgres
 @testable import Supervision
 
-@Suite(.tags(.slowOnPostgres)) struct RelinkTests {
+@Suite(.tags(.slowOnPostgres)) struct UpgradeStepTests {
+    @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major < 18))
+    func theLastStopWaitsForASlowArchive() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                for setting in ["archive_mode = on", "archive_command = 'sleep 3 && test -f %p'"] {
+                    try a.sql("alter system set \(setting)")
+                }
+                try a.perform(.stop(bound: .seconds(30)))
+                try a.perform(.startPrimary(a.configuration(asPrimary: true)))
+                let programs = PostgresPrograms(
+                    major: 18, directory: try PostgresInstallation.installed(18).bin)
+                try UpgradeStep(
+                    plan: UpgradePlan(step: .prepare, id: "1-1", programs: programs), context: a.context
+                ).run()
+                try a.perform(.stop(bound: .seconds(30)))
+                let marks = try Files.list(a.postgres.data("pg_wal/archive_status"))
+                #expect(!marks.isEmpty && marks.allSatisfy { $0.hasSuffix(".done") }, "\(marks)")
+            }
+        }
+    }
+
     /// The leader refuses such an upgrade beforehand, but only if it knows the standby's properties.
     @Test(.requiresPostgres, .enabled(if: ChosenPostgres.major < 18))
     func aStandbyWithOtherChecksumsDoesNotTakeThePrimarysCatalogs() async {
