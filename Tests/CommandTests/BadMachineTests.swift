@@ -52,7 +52,7 @@ extension BadInput {
             let empty = try SmallDisk(at: data, kilobytes: 64)
             let (exit, words) = try lone.refusal()
             #expect(exit == .status(configurationExit))
-            #expect(words.contains("data_directory") && words.contains("parent directory"), "\(words)")
+            #expect(words.contains("data_directory") && words.contains("a directory on the disk"), "\(words)")
             try empty.remove()
 
             try lone.foundAndStop()

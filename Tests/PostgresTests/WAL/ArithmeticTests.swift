@@ -100,6 +100,8 @@ import Testing
                 Minimum recovery ending location:     0/0
                 Min recovery ending loc's timeline:   0
                 Bytes per WAL segment:                16777216
+                Latest checkpoint's REDO location:    0/28
+                Data page checksum version:           1
                 max_connections setting:              100
                 max_worker_processes setting:         8
                 max_wal_senders setting:              20
