@@ -1,4 +1,4 @@
-/// pg_auto_failover with timeouts as short as Matriarch's lease. The last machine is the monitor's.
+/// pg_auto_failover that detects a failure as fast as Matriarch. The last machine is the monitor's.
 public final class AutoFailoverCluster: Rival {
     public let machines: BareMachines
     public let agent = "pg_autoctl"
@@ -10,9 +10,11 @@ public final class AutoFailoverCluster: Rival {
     /// A primary that is cut off stops after this many seconds, which the monitor's `primary_demote_timeout`
     /// must exceed.
     private static let partitionTimeout = "4"
+    /// `primary_demote_timeout` keeps its default of 30 s: pg_auto_failover's manual says that this wait
+    /// prevents data loss, so a shorter one would make the count of lost writes unfair.
     private static let monitorSettings = [
         "pgautofailover.health_check_period": "1s", "pgautofailover.health_check_timeout": "1s",
-        "pgautofailover.health_check_retry_delay": "500ms", "pgautofailover.primary_demote_timeout": "5s",
+        "pgautofailover.health_check_retry_delay": "500ms",
         "pgautofailover.node_considered_unhealthy_timeout": "4s",
     ]
     private static let memberSettings = ["wal_retrieve_retry_interval": "100ms"]

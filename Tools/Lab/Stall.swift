@@ -7,9 +7,9 @@ public enum Stall: String, CaseIterable, Sendable {
 
     public var title: String {
         switch self {
-        case .network: "the switch drops everything"
-        case .standbys: "the standbys' machines stand still"
-        case .primary: "the primary's machine stands still"
+        case .network: "the whole network is down"
+        case .standbys: "the standbys' machines are frozen"
+        case .primary: "the primary's machine is frozen"
         }
     }
 

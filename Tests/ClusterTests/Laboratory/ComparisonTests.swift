@@ -11,11 +11,29 @@ import Testing
 
     @Test func theDocsShowTheRecordedRuns() throws {
         let results = try Results.read()
-        let page = try Checkout.read(Results.page)
         #expect(!results.runs.isEmpty)
-        #expect(try results.placingTable(in: page) == page, "run: matriarch-lab compare --report")
+        #expect(results.tablesByPath.keys.sorted() == ["README.md", "docs/comparison.md"])
+        for (path, table) in results.tablesByPath {
+            let page = try Checkout.read(path)
+            let expected = try Results.placing(table, inFileAt: path)
+            #expect(page == expected, "\(path) differs from the results: run matriarch-lab compare --report")
+        }
         #expect(try Checkout.read(Results.chartPath) == results.chart)
         #expect(try Checkout.read(Results.path) == results.text)
+        #expect(try Checkout.read(BorneStalls.path) == results.stalls.text)
+    }
+
+    @Test func theReadmeShowsTheMedianAndNotTheBestRun() throws {
+        let lines = ["2700", "-", "1100"].map { Self.line("repmgr", $0, "-") }
+        let table = try Results(lines.joined()).shortTable
+        #expect(table.contains("| primary's machine lost, idle | **2.7** (1.1–never) |"))
+    }
+
+    @Test func lossesWithAWeakenedSettingAreKeptButNotPublished() throws {
+        let line = "repmgr\t1.0\tboot\tidle\t1\t1\t(7)\n"
+        let results = try Results(Self.line("matriarch", "1", "1") + line)
+        #expect(results.table.contains("| 0 in 1 runs | no figure |"))
+        #expect(results.text.hasSuffix(line))
     }
 
     @Test func aCellIsTheMedianWithItsRangeAndTheBestIsBoldWhoeverHasIt() throws {
@@ -35,8 +53,9 @@ import Testing
     @Test(arguments: [(1, 0), (3, 3), (7, 4), (24, 20), (99, 30)])
     func theLongestStallIsFound(limit: Int, found: Int) throws {
         var stalls = BorneStalls()
-        stalls.find(.network, of: Product.all[0]) { $0 <= .seconds(limit) }
+        stalls.find(.network, of: Product.all[0], version: "2.0") { $0 <= .seconds(limit) }
         let rows = try BorneStalls(stalls.text).rows(of: Array(Product.all.prefix(2)))
+        #expect(rows[0] == ["**Longest stall tolerated, in seconds**", "*version 2.0*", ""])
         #expect(rows[1] == [Stall.network.title, "**\(found)**", "not run"])
     }
 

@@ -66,13 +66,14 @@ struct Compare {
     private func measureStalls(of product: Product) throws {
         var arena: Arena?
         var results = try Results.read()
+        let version = try product.version()
         for stall in Stall.allCases {
-            try results.stalls.find(stall, of: product) { length in
+            try results.stalls.find(stall, of: product, version: version) { length in
                 let present = try arena ?? Arena(product, running: product.startForStalls?())
                 let isBorne = try present.bears(stall, for: length)
                 arena = isBorne ? present : nil
-                printLine(
-                    "\(product.name), \(stall.title) for \(length.forPeople): \(isBorne ? "" : "not ")borne")
+                let verdict = isBorne ? "tolerated" : "not tolerated"
+                printLine("\(product.name), \(stall.title) for \(length.forPeople): \(verdict)")
                 return isBorne
             }
             try results.write()
