@@ -33,11 +33,24 @@ enum Manual {
 
     static let docker = SourceTree.root + "/packaging/docker"
 
+    static let untypedFile = "Tests/PackageTests/untyped-blocks.txt"
+
+    /// The entries of the blocks that no test types. An entry counts only with a reason below it.
+    static func untyped() throws -> Set<String> {
+        let lines = try SourceTree.read(SourceTree.root + "/" + untypedFile).split(separator: "\n")
+        return Set(zip(lines, lines.dropFirst()).filter { $1.hasPrefix("    ") }.map { String($0.0) })
+    }
+
+    static func entry(for block: ManualPage.Block, on page: String) -> String {
+        "\(page) | \(block.heading) | \(block.lines.first?.drop(while: \.isWhitespace) ?? "")"
+    }
+
     /// What is to be typed below a heading, block by block. Addresses and paths are the test machines'.
     static func blocks(_ page: String, _ heading: String) throws -> [String] {
         try #require(typed[page]?.contains(heading) == true, "enter \(page), '\(heading)' in Manual.typed")
+        let untyped = try untyped()
         let found = try ManualPage("docs/operate/\(page).md").blocks.filter {
-            $0.heading == heading && $0.excuse == nil
+            $0.heading == heading && !$0.isOutput && !untyped.contains(entry(for: $0, on: page))
         }
         try #require(!found.isEmpty, "\(page).md has no block below '\(heading)'")
         return found.map {
@@ -50,13 +63,18 @@ enum Manual {
 @Suite(.tags(.pure)) struct ManualTests {
     /// A reader who copies a line from the manual must be able to trust it.
     @Test func everyBlockOnOperatingIsTypedByATestOrSaysWhyNot() throws {
+        let untyped = try Manual.untyped()
+        var entries: Set<String> = []
         for page in try ManualPage.all() where page.path.hasPrefix("docs/operate/") {
             let name = String(page.path.dropFirst("docs/operate/".count).dropLast(".md".count))
-            for block in page.blocks where block.excuse == nil {
+            for block in page.blocks where !block.isOutput {
+                let entry = Manual.entry(for: block, on: name)
+                entries.insert(entry)
                 #expect(
-                    Manual.typed[name]?.contains(block.heading) == true,
-                    "\(page.path), '\(block.heading)': type it in a test, or put an excuse above it")
+                    untyped.contains(entry) || Manual.typed[name]?.contains(block.heading) == true,
+                    "type this block in a test, or enter it in \(Manual.untypedFile): \(entry)")
             }
         }
+        #expect(untyped.subtracting(entries) == [], "\(Manual.untypedFile) names blocks that are gone")
     }
 }

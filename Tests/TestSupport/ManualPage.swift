@@ -5,8 +5,8 @@ public struct ManualPage: Sendable {
         /// The heading above it.
         public let heading: String
         public let lines: [String]
-        /// Why no test types it, from a comment on the line above: `<!-- not typed by a test: … -->`.
-        public let excuse: String?
+        /// The block is marked as `text`, which is how the manual shows what a program prints.
+        public let isOutput: Bool
 
         public var text: String { lines.joined(separator: "\n") + "\n" }
     }
@@ -23,16 +23,16 @@ public struct ManualPage: Sendable {
         var quotes: [String] = []
         var heading = ""
         var open: [String]?
-        var (before, excuse): (Substring, String?) = ("", nil)
+        var isOutput = false
         let text = try SourceTree.read(SourceTree.root + "/" + path)
         for line in text.split(separator: "\n", omittingEmptySubsequences: false) {
             if line.hasPrefix("```") {
                 if let lines = open {
-                    blocks.append(Block(heading: heading, lines: lines, excuse: excuse))
+                    blocks.append(Block(heading: heading, lines: lines, isOutput: isOutput))
                     open = nil
                 } else {
                     open = []
-                    excuse = before.firstMatch(of: /<!-- not typed by a test: (.+) -->/).map { String($0.1) }
+                    isOutput = line == "```text"
                 }
             } else if open != nil {
                 open?.append(String(line))
@@ -41,7 +41,6 @@ public struct ManualPage: Sendable {
                 if line.hasPrefix("#") { heading = String(line.drop { $0 == "#" || $0 == " " }) }
                 quotes += line.matches(of: /`([^`]+)`/).map { String($0.output.1) }
             }
-            before = line
         }
         self.blocks = blocks
         self.quotes = quotes
