@@ -10,9 +10,12 @@ struct KeyMapping {
         self.keys = keys.split(whereSeparator: \.isWhitespace).map(String.init)
     }
 
-    static let hook = "hook_command is the nearest, but it gets other arguments (operate/hooks.md)."
+    static let hook =
+        "The closest equivalent is hook_command, but it gets different arguments (operate/hooks.md)."
     static let fromArchive = "Standbys get WAL by streaming only, never from an archive."
-    static let failoverTime = "A lost primary is replaced after lease_duration, 5 s (operate/timeouts.md)."
+    static let failoverTime =
+        "A failed primary is replaced after lease_duration, which is 5 s by default "
+        + "(operate/timeouts.md)."
 
     /// The part of an unknown key that is safe to show. A missing space makes `password:secret` one key.
     static func shown(_ key: String) -> String {

@@ -6,19 +6,28 @@ extension Translation {
     mutating func setPorts(clients: (port: String, key: String), checks: (port: String, key: String)?) {
         func number(_ given: (port: String, key: String), for ours: String) -> Int? {
             if let port = UInt16(given.port), port > 0 { return Int(port) }
-            remark(.attention, given.key, "NOT taken over: set \(ours) yourself. A port is from 1 to 65535.")
+            remark(
+                .attention, given.key,
+                "NOT taken over: set \(ours) yourself. A port must be a number from 1 to 65535.")
             return nil
         }
         let standard = Configuration.standard
         let proxy = number(clients, for: "proxy_port") ?? standard.proxyPort
-        var lines = [Line(key: "proxy_port", value: "\(proxy)", comment: "\(clients.key): clients keep it")]
+        var lines = [
+            Line(
+                key: "proxy_port", value: "\(proxy)",
+                comment: "\(clients.key), so that clients keep their port")
+        ]
         var taken = [proxy]
         var others = [
             ("postgres_port", standard.postgresPort), ("proxy_readonly_port", standard.proxyReadonlyPort),
             ("peer_port", standard.peerPort), ("http_port", standard.httpPort),
         ]
         if let checks, let port = number(checks, for: "http_port"), port != proxy {
-            lines.append(Line(key: "http_port", value: "\(port)", comment: "\(checks.key): checks keep it"))
+            lines.append(
+                Line(
+                    key: "http_port", value: "\(port)",
+                    comment: "\(checks.key), so that health checks keep their port"))
             taken.append(port)
             others.removeLast()
         }
@@ -28,13 +37,16 @@ extension Translation {
             var port = usual
             while taken.contains(port) { port += 1 }
             taken.append(port)
-            lines.append(Line(key: key, value: "\(port)", comment: "its default, \(usual), is taken"))
+            lines.append(
+                Line(
+                    key: key, value: "\(port)",
+                    comment: "the default port, \(usual), is used by another setting"))
         }
         set(lines)
         remark(
             .attention, nil,
-            "Port \(proxy) of EVERY member leads to the primary. Send reads for a standby, and a load "
-                + "balancer's connections, to Postgres itself on port "
+            "Port \(proxy) of EVERY member routes to the primary. To read from a particular standby, "
+                + "or from a load balancer, connect directly to Postgres on port "
                 + "\(value(of: "postgres_port") ?? "\(standard.postgresPort)").")
     }
 
@@ -43,8 +55,8 @@ extension Translation {
         guard host == "localhost" || host == "::1" || host.hasPrefix("127.") else { return }
         remark(
             .attention, key,
-            "Other machines cannot reach a loopback address. Members on one machine need ports, a "
-                + "state_directory and a runtime_directory of their own.")
+            "Other machines cannot reach a loopback address. If several members run on one machine, "
+                + "each needs its own ports, state_directory and runtime_directory.")
     }
 
     /// matriarchd refuses peers without the secret, so they stay a comment until this machine has it.
@@ -53,7 +65,7 @@ extension Translation {
         let others = hosts.filter { seen.insert($0).inserted }.joined(separator: ", ")
         let secret = Line(
             key: "cluster_secret_file", value: secretFile ?? "/etc/matriarch/cluster.secret",
-            comment: "matriarch secret create writes it: copy it to every member")
+            comment: "Create this file with matriarch secret create, and copy it to every member")
         let peers = Line(key: "peers", value: others, comment: origin)
         let isKnown = !others.isEmpty && refusal(to: [secret, peers]) == nil
         if secretFile != nil { set([secret]) } else { suggest(secret.key, secret.value, secret.comment) }
@@ -73,33 +85,45 @@ extension Translation {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
             .attention, origin,
-            "Matriarch chooses the synchronous standbys: a commit waits for one of two, or two of four, "
-                + "in the primary's region. If yours waited for more, or for certain ones, that is WEAKER.")
+            "Matriarch chooses the synchronous standbys: a commit waits for one of two standbys, or "
+                + "two of four, in the primary's region. If your commits waited for more standbys, or for "
+                + "specific ones, this is WEAKER than your present setup.")
         noteFirstStandby()
     }
 
     mutating func noteFirstStandby() {
         remark(
-            .attention, nil, "During the move, commits wait for no standby until the first one has joined.")
+            .attention, nil,
+            "During the move, commits do not wait for any standby until the first standby has joined.")
     }
 
     mutating func suggestPasswordFile(for origin: String) {
         suggest(
             "operator_password_file", "/etc/matriarch/operator.password",
-            "\(origin): the role keeps its password. Put it into a file (mode 0600), for matriarch connect")
+            "\(origin): the role keeps its password. Put the password into this file (mode 0600), so "
+                + "that matriarch connect can use it")
     }
 
     /// The agent admits its own replication role from members only, and gives it a password. If it took
     /// theirs, the standbys that have not moved yet would be cut off.
     mutating func keepReplicationRole(_ name: String?, of key: String) {
-        remark(.needless, key, "Members replicate as replication_role. Yours stays: drop it after the move.")
+        remark(
+            .needless, key,
+            "Members replicate with the role in replication_role. Your existing replication role is "
+                + "kept: drop it after the move.")
         guard name == Configuration.standard.replicationRole else { return }
-        set("replication_role", "matriarch_replication", from: "\(key) has the name that is our default")
+        set(
+            "replication_role", "matriarch_replication",
+            from: "\(key) already uses Matriarch's default name for this role")
     }
 
     mutating func setPriority(_ priority: Int, of key: String, in tags: inout [String]) {
         tags.append("priority=\(min(max(priority, 0), 1000))")
-        if priority > 1000 { remark(.attention, key, "Priorities end at 1000: keep the members' order.") }
+        if priority > 1000 {
+            remark(
+                .attention, key,
+                "The highest priority is 1000: choose values that keep the members in the same order.")
+        }
     }
 }
 

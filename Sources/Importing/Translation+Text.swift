@@ -6,7 +6,7 @@ extension Translation {
     /// The matriarch.conf.
     public var text: String {
         var text = Self.comment("Made by matriarch import from \(sources.joined(separator: ", ")).")
-        text += Self.comment("Read it to the end. Each member needs a file of its own.")
+        text += Self.comment("Read this file to the end. Each member needs its own file.")
         for line in settings { text += "\n" + Self.comment(line.comment) + line.assignment + "\n" }
         for line in suggestions {
             text += "\n" + Self.comment(line.comment) + "#" + line.assignment.printable + "\n"
@@ -41,7 +41,7 @@ extension Translation.Fate {
         switch self {
         case .attention: "Check before you move"
         case .command: "Done by a command"
-        case .noCounterpart: "No counterpart"
+        case .noCounterpart: "No equivalent in Matriarch"
         case .unknown: "Unknown, and not taken over"
         case .timer: "Timers, not taken over"
         case .adopted: "Taken over by matriarch adopt"

@@ -25,8 +25,8 @@ struct PatroniFiles {
         } else if given == nil, Self.isDynamic(first) {
             dynamic = first
             warnings.append(
-                "This is only the dynamic configuration. For names and paths run: matriarch import "
-                    + "patroni patroni.yml --dynamic \(path)")
+                "This is only the dynamic configuration. To import names and paths too, run: "
+                    + "matriarch import patroni patroni.yml --dynamic \(path)")
             return
         } else {
             throw ImportError(path, "is not a configuration of Patroni: it has no scope, name or data_dir")
@@ -37,7 +37,7 @@ struct PatroniFiles {
         }
         dynamic = try load(given)
         guard Self.isDynamic(dynamic) else {
-            throw ImportError(given, "is not what patronictl show-config prints")
+            throw ImportError(given, "is not the output of patronictl show-config")
         }
     }
 
@@ -48,7 +48,7 @@ struct PatroniFiles {
 
     /// Patroni keeps a copy of the dynamic configuration in the data directory.
     private mutating func findDynamic(in data: String?) {
-        var reason = "postgresql.data_dir is no absolute path"
+        var reason = "postgresql.data_dir is not an absolute path"
         if let data, data.hasPrefix("/") {
             do { return dynamic = try load(file: data + "/patroni.dynamic.json") } catch {
                 reason = "\(error)"
@@ -82,7 +82,8 @@ struct PatroniFiles {
         }
         sources.append(path)
         warnings += reader.repeatedKeys.prefix(20).map {
-            "\(path):\($0) repeats a key. As in Patroni, all of the earlier value is dropped."
+            "\(path):\($0) repeats a key. As in Patroni, the later value replaces the earlier one "
+                + "completely."
         }
         return entries
     }

@@ -33,7 +33,9 @@ struct PatroniImport {
         Self.apply(PatroniMappings.local + PatroniMappings.common, to: &local, prefix: "", &result)
         Self.apply(PatroniMappings.dynamic + PatroniMappings.common, to: &dynamic, prefix: prefix, &result)
         for path in local.paths() + dynamic.paths(below: prefix) {
-            result.remark(.unknown, path, "Check what it did for you.")
+            result.remark(
+                .unknown, path,
+                "The import does not know these keys. Check whether you still need what they did.")
         }
         return result
     }
@@ -64,7 +66,9 @@ struct PatroniImport {
         for (theirs, ours) in pairs {
             guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs))
             else {
-                let text = "Not in the file, so ours has its default. PATRONI_ variables are not read."
+                let text =
+                    "Not set in the file, so Matriarch's default is used. PATRONI_ environment "
+                    + "variables are not read."
                 result.remark(.attention, theirs, text)
                 continue
             }
@@ -74,7 +78,8 @@ struct PatroniImport {
         let shared = dynamic.take(key)?.text.flatMap { $0.isEmpty ? nil : $0 }
         if let path = text(key) ?? shared { result.set("postgres_bin_directory", path, from: key) }
         if local.take("postgresql.config_dir") != nil {
-            result.remark(.adopted, "postgresql.config_dir", "The settings move into the data directory.")
+            result.remark(
+                .adopted, "postgresql.config_dir", "The Postgres settings are moved into the data directory.")
         }
     }
 
@@ -99,18 +104,23 @@ struct PatroniImport {
         }
         if wildcard == nil, hosts.count > 1 {
             let text =
-                "Matriarch listens on one address, or with '*' on all. Clients of the others lose theirs."
+                "Matriarch listens on one address, or on all addresses with '*'. Clients that use "
+                + "one of the other addresses can no longer connect."
             result.remark(.attention, listenKey, text)
         }
         let listening = [checks?.hosts ?? "", result.value(of: "listen_address") ?? "*"]
         if checks != nil, Set(listening.map { ["", "0.0.0.0", "::"].contains($0) ? "*" : $0 }).count > 1 {
             result.remark(
-                .attention, "restapi.listen", "http_port listens on listen_address, as all ports do.")
+                .attention, "restapi.listen",
+                "The host is not taken over: like all of Matriarch's ports, http_port listens on "
+                    + "listen_address.")
         }
         let port = listen.map { $0.port ?? "5432" } ?? connect?.port ?? "5432"
         if let mapped = connect?.port, mapped != port {
             result.remark(
-                .attention, connectKey, "Its port is not kept: members use each other's real ports.")
+                .attention, connectKey,
+                "The port in this address is not taken over: members connect to the ports that "
+                    + "the other members really listen on.")
         }
         result.setPorts(
             clients: (port, "the port of \(listenKey)"),
@@ -141,7 +151,9 @@ struct PatroniImport {
             guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
             tags.append(word)
             if value.boolean != true {
-                result.remark(.attention, "tags.\(word)", "To Patroni any text is true.")
+                result.remark(
+                    .attention, "tags.\(word)",
+                    "Patroni treats any text as true, so this tag was imported as enabled.")
             }
         }
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
@@ -153,15 +165,17 @@ struct PatroniImport {
                 if !tags.contains("nosync") { tags.append("nosync") }
             } else if key == "sync_priority" || key == "nostream" {
                 result.remark(
-                    .noCounterpart, path, "Every standby streams, and commits wait for the fastest.")
+                    .noCounterpart, path, "Every standby streams, and commits wait for the fastest standbys.")
             } else if let label = Self.label(key, value) {
                 tags.append(label)
             } else {
-                let text = "NOT taken over: it may be a secret, or it cannot be written as a label key=value."
+                let text =
+                    "NOT taken over: the tag may contain a secret, or cannot be written as a label "
+                    + "key=value."
                 result.remark(.attention, path, text)
             }
         }
-        guard !tags.isEmpty else { return result.remark(.needless, "tags", "None of them is in effect.") }
+        guard !tags.isEmpty else { return result.remark(.needless, "tags", "None of the tags is in effect.") }
         result.set("tags", tags.joined(separator: ", "), from: origin)
     }
 
@@ -208,21 +222,23 @@ struct PatroniImport {
                 result.remark(
                     count.integer == 1 ? .needless : .attention,
                     "\(prefix)synchronous_node_count = \(count.integer.map(String.init) ?? "?")",
-                    "A commit waits for one standby of two, or two of four."
+                    "A commit waits for one standby out of two, or for two standbys out of four."
                         + (count.integer == 1 ? "" : " That may be fewer copies than now, and so WEAKER."))
             }
         } else {
             if names.first?.trimmed.isEmpty == false || facts.namesSynchronousStandbys == true {
                 result.setStrictMode(from: "synchronous_standby_names")
             } else if mode != nil, mode?.boolean == nil {
-                result.remark(.attention, origin, "NOT taken over: it is none of true, false and quorum.")
+                result.remark(.attention, origin, "NOT taken over: the value is not true, false or quorum.")
             } else {
-                let advice = ": a failover may lose commits. With 'auto' it loses none, from three members on"
+                let advice =
+                    ": a failover may lose commits. With 'auto', a failover loses no commits once "
+                    + "the cluster has three members"
                 result.set("synchronous_mode", "off", from: origin + " is off" + advice)
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]
             where value != nil {
-                result.remark(.needless, prefix + key, "It has no effect without Patroni's synchronous_mode.")
+                result.remark(.needless, prefix + key, "No effect without Patroni's synchronous_mode.")
             }
         }
         let key = "maximum_lag_on_failover"
@@ -237,12 +253,15 @@ struct PatroniImport {
             let names = (value.entries ?? [:]).keys.sorted().map(KeyMapping.shown).joined(separator: ", ")
             result.remark(
                 .adopted, "\(path) (\(names))",
-                "matriarch adopt --check lists those that will differ. Later: matriarch config set KEY=VALUE")
+                "matriarch adopt --check lists the parameters that will change. To change a "
+                    + "parameter after the move, run: matriarch config set KEY=VALUE")
             guard let list = value.entries?["unix_socket_directories"]?.words,
                 let first = list.first(where: { $0.hasPrefix("/") }),
                 !result.suggestions.contains(where: { $0.key == "proxy_socket_directory" })
             else { continue }
-            let comment = "unix_socket_directories: for clients without a host. It leads to the primary"
+            let comment =
+                "unix_socket_directories: for clients that connect through a Unix socket. The socket "
+                + "in this directory routes to the primary"
             result.suggest("proxy_socket_directory", first, comment)
         }
     }
@@ -251,7 +270,7 @@ struct PatroniImport {
     private mutating func methods() {
         let method = local.take("bootstrap.method")
         if method != nil {
-            result.remark(.needless, "bootstrap.method", "This served only to create the database.")
+            result.remark(.needless, "bootstrap.method", "Patroni used this only to create the database.")
         }
         let lists = ["create_replica_methods", "create_replica_method"]
         let named = [source.local, source.dynamic].flatMap { all in
@@ -263,7 +282,7 @@ struct PatroniImport {
         Self.apply(fates, to: &dynamic, prefix: prefix, &result)
         if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil
         {
-            result.remark(.needless, "bootstrap." + name, "This served only to create the database.")
+            result.remark(.needless, "bootstrap." + name, "Patroni used this only to create the database.")
         }
     }
 }

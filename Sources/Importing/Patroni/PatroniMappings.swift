@@ -15,19 +15,22 @@ enum PatroniMappings {
             """
             restapi.certfile restapi.keyfile restapi.keyfile_password restapi.cafile restapi.ciphers
             restapi.verify_client restapi.http_extra_headers restapi.https_extra_headers restapi.server_tokens
-            """, "http_port speaks plain HTTP, with fixed headers: change checks that use HTTPS."),
+            """,
+            "http_port serves only plain HTTP, with fixed headers: change any health checks that "
+                + "use HTTPS."),
         KeyMapping(.noCounterpart, "log", "The agent logs to the journal, or to standard error."),
         KeyMapping(
             .noCounterpart, "watchdog",
-            "A guard process stops a primary whose lease ends. Set watchdog_device to cover the guard too."),
+            "A guard process stops a primary whose lease expires. Set watchdog_device to protect "
+                + "against a failure of the guard too."),
         KeyMapping(
             .attention, "citus", "Matriarch does not tell a Citus coordinator of a worker's failover."),
-        KeyMapping(.needless, "bootstrap.dcs", "The live settings were read in its place."),
+        KeyMapping(.needless, "bootstrap.dcs", "The live dynamic configuration was read instead."),
         KeyMapping(
             .needless,
             """
             bootstrap.initdb bootstrap.users bootstrap.pg_hba bootstrap.post_init bootstrap.post_bootstrap
-            """, "This served only to create the database."),
+            """, "Patroni used this only to create the database."),
         KeyMapping(
             .needless,
             """
@@ -50,45 +53,52 @@ enum PatroniMappings {
         KeyMapping(.timer, "ttl loop_wait retry_timeout", KeyMapping.failoverTime),
         KeyMapping(
             .timer, "primary_start_timeout master_start_timeout primary_stop_timeout master_stop_timeout",
-            "stop_timeout limits a stop. operate/guarantees.md says when a crash leads to a failover."),
+            "stop_timeout limits how long a shutdown of Postgres takes. operate/guarantees.md "
+                + "explains when a crash leads to a failover."),
         KeyMapping(.timer, "member_slots_ttl", "A member's slot stays until the member is removed."),
         KeyMapping(.needless, "failsafe_mode", "The agents need no DCS."),
         KeyMapping(.needless, "check_timeline max_timelines_history", "The agents keep track of timelines."),
         KeyMapping(.noCounterpart, "maximum_lag_on_syncnode", "Commits wait for the fastest standbys."),
-        KeyMapping(.command, "pause", "Matriarch begins unpaused. Its command is: matriarch pause"),
+        KeyMapping(.command, "pause", "The new cluster is not paused. To pause it, run: matriarch pause"),
         KeyMapping(
             .noCounterpart, "slots ignore_slots",
-            "No slot is created from a list. Logical slots survive a failover by themselves "
-                + "(operate/logical-replication.md); a physical slot of yours does not."),
+            "Matriarch does not create slots from a list. Logical slots survive a failover "
+                + "automatically (operate/logical-replication.md); physical slots that you created do not."),
         KeyMapping(
             .attention, "standby_cluster",
-            "Create a new cluster with standby_source, or promote this one before you move it."),
+            "Create a new cluster with standby_source, or promote this standby cluster before you "
+                + "move it."),
     ]
 
     /// Keys that both configurations may have.
     static let common = [
         KeyMapping(
             .adopted, "postgresql.pg_hba postgresql.pg_ident",
-            "The files that Patroni wrote become the cluster's rules. Later: matriarch access set FILE"),
+            "The files that Patroni wrote become the cluster's access rules. To change them after "
+                + "the move, run: matriarch access set FILE"),
         KeyMapping(.adopted, "postgresql.custom_conf", "Included files are read too."),
         KeyMapping(
             .needless,
             """
             postgresql.use_pg_rewind postgresql.use_slots postgresql.remove_data_directory_on_rewind_failure
             postgresql.remove_data_directory_on_diverged_timelines
-            """, "Standbys always have slots. A diverged one is rewound, or else cloned again."),
+            """,
+            "Standbys always have slots. A standby that has diverged is rewound, or else cloned again."),
         KeyMapping(
             .needless, "postgresql.use_unix_socket postgresql.use_unix_socket_repl",
             "The agents have roles and connections of their own."),
-        KeyMapping(.timer, "postgresql.pg_ctl_timeout", "stop_timeout limits a stop."),
+        KeyMapping(
+            .timer, "postgresql.pg_ctl_timeout",
+            "stop_timeout limits how long a shutdown of Postgres takes."),
         KeyMapping(.noCounterpart, "postgresql.callbacks postgresql.before_stop", KeyMapping.hook),
         KeyMapping(
             .attention, "postgresql.pre_promote",
-            "hook_command is called with before-promote, but it cannot forbid the promotion."),
+            "hook_command is called with before-promote, but it cannot prevent the promotion."),
         KeyMapping(.noCounterpart, "postgresql.recovery_conf.restore_command", KeyMapping.fromArchive),
         KeyMapping(
             .noCounterpart, "postgresql.recovery_conf",
-            "Give a delayed standby the tag delay=1h. Put the rest into that standby's postgresql.conf."),
+            "Give a delayed standby the tag delay=1h. Put the other parameters into that standby's "
+                + "postgresql.conf."),
         KeyMapping(.noCounterpart, "postgresql.basebackup", cloning),
     ]
 

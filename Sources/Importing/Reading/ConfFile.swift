@@ -27,7 +27,7 @@ struct ConfFile {
             case .noKey, nil: "a setting is expected here: write key='value'"
             case .noValue: "the setting has no value: write key='value'"
             case .openQuote: "the quote is not closed"
-            case .rest: "a value with spaces or signs must stand in single quotes"
+            case .rest: "a value with spaces or special characters must be in single quotes"
             }
         throw ImportError(path, line: index + 1, problem)
     }

@@ -65,7 +65,10 @@ final class YAMLReader {
     private func value(from event: Event, depth: Int) throws(ImportError) -> YAML {
         if event.type == YAML_ALIAS_EVENT {
             guard let anchored = anchors[event.text] else {
-                throw error(event.mark, "no anchor before this alias has its name: quote a value with a *")
+                throw error(
+                    event.mark,
+                    "no anchor with this alias's name is defined before it: put a value that begins "
+                        + "with * in quotes")
             }
             try count(anchored.values, anchored.bytes, depth: depth + anchored.height, at: event.mark)
             return anchored.value

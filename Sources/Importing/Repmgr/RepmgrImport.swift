@@ -18,12 +18,13 @@ struct RepmgrImport {
     }
 
     mutating func run(secretFile: String?) -> Translation {
-        result.suggest("cluster_name", "main", "repmgr has no such name. It must be the same on all members")
+        result.suggest(
+            "cluster_name", "main", "repmgr has no cluster name. The name must be the same on all members")
         for key in ["node_name", "data_directory"] {
             if let value = take(key) {
                 result.set(key, value, from: key)
             } else {
-                result.remark(.attention, key, "Not in the file, so ours has its default.")
+                result.remark(.attention, key, "Not set in the file, so Matriarch's default is used.")
             }
         }
         if let path = take("pg_bindir") { result.set("postgres_bin_directory", path, from: "pg_bindir") }
@@ -33,7 +34,8 @@ struct RepmgrImport {
         result.setPeers(facts.upstream.map { [$0] } ?? [], from: "primary_conninfo", secretFile: secretFile)
         result.suggestPasswordFile(for: "The role postgres")
         result.suggest(
-            "node_kind", "witness", "On a witness ONLY. It runs no Postgres, so adopt nothing there")
+            "node_kind", "witness",
+            "On a witness ONLY. A witness runs no Postgres, so do not run matriarch adopt on it")
         for fate in RepmgrMappings.all {
             for key in fate.keys {
                 guard let value = rest.removeValue(forKey: key) else { continue }
@@ -42,7 +44,9 @@ struct RepmgrImport {
             }
         }
         for key in rest.keys.sorted() {
-            result.remark(.unknown, KeyMapping.shown(key), "Check what it did for you.")
+            result.remark(
+                .unknown, KeyMapping.shown(key),
+                "The import does not know these keys. Check whether you still need what they did.")
         }
         return result
     }
@@ -57,7 +61,9 @@ struct RepmgrImport {
         if let host = conninfo?.host {
             result.setAddress(host, from: "the host of conninfo")
         } else {
-            let text = "No single host can be read from it: set node_address yourself, and check proxy_port."
+            let text =
+                "Could not read a single host from this value: set node_address yourself, and check "
+                + "proxy_port."
             result.remark(.attention, "conninfo", text)
         }
         let port =
@@ -80,18 +86,20 @@ struct RepmgrImport {
             let origin = given == nil ? "repmgr's default priority" : "priority"
             result.set("tags", priority > 0 ? tags[0] : "nofailover", from: origin)
         } else {
-            result.remark(.attention, "priority", "NOT taken over: it is not a whole number.")
+            result.remark(.attention, "priority", "NOT taken over: the value is not a whole number.")
         }
         if let location = take("location") {
             result.set("region", location, from: "location")
             result.remark(
                 .attention, "location",
-                "Only members in the primary's region vote and are promoted. If a failover may go to another "
-                    + "location, give both the same region (operate/regions.md).")
+                "Only members in the primary's region vote and can be promoted. To allow a failover "
+                    + "to another location, give both locations the same region (operate/regions.md).")
         }
         let mode = take("failover")
         if mode?.lowercased() == "automatic" {
-            result.remark(.needless, "failover", "Failover is automatic, given three voters.")
+            result.remark(
+                .needless, "failover",
+                "Failover is automatic if the cluster has at least three voting members.")
         } else {
             result.remark(
                 .attention, mode == nil ? "failover (manual by default)" : "failover",
@@ -107,14 +115,15 @@ struct RepmgrImport {
         case false?:
             result.remark(
                 .attention, nil,
-                "Postgres here names no synchronous standby. By default our commits wait for one, "
-                    + "from three members on: synchronous_mode = 'off' keeps replication asynchronous.")
+                "This Postgres has no synchronous_standby_names. By default, Matriarch makes commits "
+                    + "wait for a standby once the cluster has three members. To keep replication "
+                    + "asynchronous, set synchronous_mode = 'off'.")
         case nil:
             result.remark(
                 .attention, nil,
-                "Postgres' own settings were NOT read. If the primary has synchronous_standby_names, set "
-                    + "synchronous_mode = 'quorum_strict': the default, 'auto', is WEAKER than that. Without "
-                    + "them, 'off' keeps replication asynchronous.")
+                "Postgres' own settings were NOT read. If the primary has synchronous_standby_names, "
+                    + "set synchronous_mode = 'quorum_strict': the default, 'auto', is WEAKER than that. "
+                    + "If the primary has no synchronous standbys, 'off' keeps replication asynchronous.")
         }
     }
 }

@@ -1,8 +1,8 @@
 /// The keys of repmgr that turn into no setting of ours.
 enum RepmgrMappings {
     static let all = [
-        KeyMapping(.needless, "node_id node cluster upstream_node", "Members go by their names."),
-        KeyMapping(.adopted, "config_directory", "The settings move into the data directory."),
+        KeyMapping(.needless, "node_id node cluster upstream_node", "Members are identified by their names."),
+        KeyMapping(.adopted, "config_directory", "The Postgres settings are moved into the data directory."),
         KeyMapping(
             .timer,
             """
@@ -16,14 +16,14 @@ enum RepmgrMappings {
             promote_check_timeout promote_check_interval primary_follow_timeout standby_follow_timeout
             shutdown_check_timeout standby_reconnect_timeout wal_receive_check_timeout node_rejoin_timeout
             repmgrd_standby_startup_timeout sibling_nodes_disconnect_timeout witness_sync_interval
-            """, "drain_timeout and stop_timeout limit a switchover."),
+            """, "drain_timeout and stop_timeout limit how long a switchover takes."),
         KeyMapping(
             .attention, "promote_command follow_command",
-            "The agent promotes and follows by itself. If these did more than call repmgr, move that into "
-                + "hook_command (operate/hooks.md)."),
+            "The agent itself promotes a standby and makes the others follow it. If your commands "
+                + "did more than call repmgr, move the extra steps into hook_command (operate/hooks.md)."),
         KeyMapping(
             .attention, "failover_validation_command",
-            "hook_command is called with before-promote, but it cannot forbid the promotion."),
+            "hook_command is called with before-promote, but it cannot prevent the promotion."),
         KeyMapping(.noCounterpart, "event_notification_command event_notifications", KeyMapping.hook),
         KeyMapping(
             .needless,
@@ -51,11 +51,15 @@ enum RepmgrMappings {
             pg_basebackup_options barman_host barman_server barman_config pg_backupapi_host
             pg_backupapi_node_name pg_backupapi_remote_ssh_command pg_backupapi_backup_id
             """, "A new standby is always cloned from a member, by pg_basebackup with fixed options."),
-        KeyMapping(.attention, "tablespace_mapping", "A clone puts each tablespace at its source's path."),
+        KeyMapping(
+            .attention, "tablespace_mapping",
+            "A cloned standby has each tablespace at the same path as the server that it was cloned "
+                + "from."),
         KeyMapping(.noCounterpart, "restore_command archive_cleanup_command", KeyMapping.fromArchive),
         KeyMapping(
             .adopted, "recovery_min_apply_delay",
-            "It stays in this standby's own settings. A delayed standby is never promoted."),
+            "The delay is kept in this standby's own Postgres settings. A delayed standby is never "
+                + "promoted."),
         KeyMapping(
             .noCounterpart,
             "log_level log_facility log_file log_status_interval loglevel logfacility logfile",

@@ -54,7 +54,7 @@ struct AdoptedAccess {
             // systemd makes the runtime directory when the agent starts.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
-                report.lines.append("Postgres could not try the rules: \(reason)")
+                report.lines.append("the access rules could not be tested with Postgres: \(reason)")
             }
             report.lines += notes(client, own)
         } catch {
@@ -64,9 +64,9 @@ struct AdoptedAccess {
 
     private func notes(_ client: ClientRules, _ own: OwnNetworks) -> [String] {
         var notes = [
-            "\(path) becomes the cluster's access rules, with its user name maps. An address still means the "
-                + "client's, through whichever node it comes; local rules hold for the socket in "
-                + "\(old.socketDirectory)"
+            "\(path) becomes the cluster's access rules, with its user name maps. An address in a "
+                + "rule still means the client's address, whichever node the client connects through. "
+                + "Rules of type local apply to the Unix socket in \(old.socketDirectory)"
         ]
         notes += client.rules.compactMap { rule in
             (rule.unmatchedName(own) ?? change(of: rule)).map {
@@ -76,8 +76,8 @@ struct AdoptedAccess {
         if old.hasPooler, client.dependsOnAddress { notes.append(PostgresInstance.poolerWarning.reason) }
         if !admitsOperator(client), let role = old.operatorRole {
             notes.append(
-                "the rules may not let \(role) in from \(ownAddress), and `matriarch connect` then "
-                    + "connects as the agent's role")
+                "the access rules might not allow \(role) to connect from \(ownAddress). In that "
+                    + "case `matriarch connect` uses the agent's role instead")
         }
         return notes
     }
@@ -86,16 +86,19 @@ struct AdoptedAccess {
     private func change(of rule: HBARule) -> String? {
         if rule.kind == .local { return nil }
         if rule.method == "ident" {
-            return "ident works only at port \(old.port): through a proxy this line rejects its clients"
+            return "ident authentication works only for direct connections to port \(old.port): this "
+                + "line rejects clients that connect through a proxy"
         }
         if terms.wantsTLS, !OperatorTLS.isTrue(settings.assigned["ssl"]),
             [.hostssl, .hostnossl].contains(rule.kind)
         {
-            return "TLS will be offered, and most clients take it: they will "
+            return "the server will offer TLS, and most clients use TLS when it is offered: those "
+                + "clients will "
                 + (rule.kind == .hostssl ? "match this line" : "no longer match this line")
         }
         guard rule.method == "trust" else { return nil }
-        return "trust lets these clients in without a password; a loopback address means that of any member"
+        return "trust lets these clients in without a password; a loopback address in this rule matches "
+            + "local clients on every member"
     }
 
     private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }

@@ -65,21 +65,23 @@ struct AdoptedRoles {
         guard let terms else { return }
         guard let found = Found(try server.ask(question).value) else {
             return report.lines += [
-                "the roles can't be read now. If one is called \(old.adminRole) or "
-                    + "\(terms.replicationRole), the agents take it over: set admin_role or "
-                    + "replication_role to another name",
+                "the roles can't be read now. If a role is called \(old.adminRole) or "
+                    + "\(terms.replicationRole), the agents will take that role over: to avoid this, set "
+                    + "admin_role or replication_role to another name",
                 terms.operatorPassword == nil
                     ? "\(operatorRole) keeps its password, if it has one" : passwordNote(hasPassword: true),
             ]
         }
         if found.isAdminTaken {
             report.obstacles.append(
-                "the role \(old.adminRole) exists: set admin_role to an unused name on all nodes")
+                "the role \(old.adminRole) exists already, and the agent needs a role of its own: "
+                    + "set admin_role to an unused name on all nodes")
         }
         if found.hasReplicationRole, !found.isKnown, !terms.isReplicationPasswordGiven {
             report.obstacles.append(
-                "the role \(terms.replicationRole) exists, and would get a new password and serve "
-                    + "members only: set replication_role to an unused name on all nodes")
+                "the role \(terms.replicationRole) exists already. Matriarch would change its "
+                    + "password and allow only cluster members to use it: set replication_role to an "
+                    + "unused name on all nodes")
         } else {
             report.lines += notes(found)
         }
@@ -90,12 +92,14 @@ struct AdoptedRoles {
         var notes = [passwordNote(hasPassword: found.hasPassword)]
         if found.isAdminTaken {
             notes.append(
-                "the role \(old.adminRole) becomes the agent's: a superuser that nobody else can log in as")
+                "the role \(old.adminRole) becomes the agent's role: a superuser that nobody else "
+                    + "can log in as")
         }
         if found.hasReplicationRole {
             notes.append(
-                "the role \(terms.replicationRole) becomes the members' own, with the cluster's password: a "
-                    + "standby that logs in as it gets no WAL until it is adopted too")
+                "the role \(terms.replicationRole) will be reserved for cluster members, and gets "
+                    + "the cluster's password: a standby that logs in with this role gets no WAL until "
+                    + "that standby is adopted too")
         }
         return notes
     }
@@ -106,9 +110,9 @@ struct AdoptedRoles {
         }
         guard hasPassword else { return "\(operatorRole) has no password, and gets one from the agent" }
         return
-            "\(operatorRole) keeps its password, which the cluster does not know. For `matriarch "
-            + "connect` and the file operator_password, run later: matriarch password rotate "
-            + "operator --password-file FILE"
+            "\(operatorRole) keeps its password, which the cluster does not know. To make it "
+            + "available to `matriarch connect` and in the file operator_password, run this later: "
+            + "matriarch password rotate operator --password-file FILE"
     }
 
     /// While clients still write, this costs them no time.

@@ -65,7 +65,7 @@ struct AdoptedSettings {
 
     func number(_ name: String) throws -> Int {
         guard let number = Int(try configured(name)) else {
-            throw PostgresError.refused("reading \(file)", "\(name) is no number")
+            throw PostgresError.refused("reading \(file)", "\(name) is not a number")
         }
         return number
     }
@@ -116,7 +116,9 @@ struct AdoptedSettings {
             try (kept.number("superuser_reserved_connections") ?? ManagedSettings.reservedConnections)
             + (assigned["reserved_connections"] == nil ? 0 : number("reserved_connections"))
         if try number("max_connections") <= reserved {
-            found.append("max_connections must be more than the \(reserved) that will be reserved: raise it")
+            found.append(
+                "max_connections must be more than the \(reserved) connections that will be "
+                    + "reserved: raise it")
         }
         if OperatorTLS.isTrue(assigned["db_user_namespace"]) {
             found.append(
@@ -127,8 +129,8 @@ struct AdoptedSettings {
             server.defaultDirectory != old.dataDirectory
         {
             found.append(
-                "ssl_sni is on, and \(server.defaultDirectory)/pg_hosts.conf would no longer be read: name "
-                    + "it in hosts_file")
+                "ssl_sni is on, and \(server.defaultDirectory)/pg_hosts.conf would no longer be "
+                    + "read: set hosts_file to that path")
         }
         if server.postmaster == nil,
             let library = Libraries(old, path: assigned["dynamic_library_path"])

@@ -48,7 +48,8 @@ public struct Adoption {
         self.server = server
         if let pid = server.postmaster?.entry.pid, !mayRun || isPrepared {
             let other = mayRun ? "" : ", or add --stop"
-            report.obstacles.append("Postgres runs in it (process \(pid)): stop it first\(other)")
+            report.obstacles.append(
+                "Postgres is running in the data directory (process \(pid)): stop it first\(other)")
         }
         _ = report.attempt { try checkState(isRunning: server.postmaster != nil) }
         if isPrepared { return }
@@ -72,8 +73,8 @@ public struct Adoption {
         }
         if server.postmaster != nil, server.session == nil {
             report.lines.append(
-                "no superuser can log in, so settings are read from the files, and no checkpoint "
-                    + "shortens the stop: set PGUSER and PGPASSWORD")
+                "no superuser can log in, so the settings are read from the configuration files, and "
+                    + "adopt cannot run a checkpoint to speed up the shutdown: set PGUSER and PGPASSWORD")
         }
         report.lines += try manager.leftovers()
         FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(
@@ -86,10 +87,13 @@ public struct Adoption {
         if isStandby { return }
         if control.wasRecovering || Files.exists(old.data("recovery.signal")) {
             throw refusal(
-                "it is in recovery and has no standby.signal: let Postgres finish, or make it a standby")
+                "the data is in recovery but has no standby.signal: let Postgres finish the "
+                    + "recovery, or make this server a standby")
         }
         if !isRunning, control.state != .shutDown {
-            throw refusal("Postgres did not stop cleanly: start it there, and adopt it with --stop")
+            throw refusal(
+                "Postgres did not stop cleanly: start Postgres in this directory, and then run adopt "
+                    + "with --stop")
         }
     }
 
@@ -97,12 +101,13 @@ public struct Adoption {
         var notes = [
             "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
                 + "and pg_ident.conf are not read",
-            "it follows the cluster's primary, or is rewound if it has diverged",
+            "this standby will follow the cluster's primary, and is rewound first if it has diverged",
         ]
         let control = try old.run("pg_controldata", ["-D", old.dataDirectory], timeout: .seconds(10))
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
             notes.append(
-                "it has neither checksums nor wal_log_hints: if it has diverged, it is cloned, not rewound")
+                "this standby has neither data checksums nor wal_log_hints: if it has diverged, it "
+                    + "is cloned, not rewound")
         }
         return notes
     }
@@ -122,15 +127,17 @@ public struct Adoption {
             if let other = Postmaster.find(old) {
                 throw PostgresError.refused(
                     old.dataDirectory,
-                    "something has started Postgres again (process \(other.entry.pid)): end that first")
+                    "something has started Postgres again (process \(other.entry.pid)): first stop "
+                        + "whatever started it")
             }
             if server.postmaster != nil { try checkState(isRunning: false) }
             notes = try prepare(settings, needsRole: !isStandby && server.session == nil)
         }
         try FormerManager.setFilesAside(in: old)
-        if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption where it is"] }
+        if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption, and was not moved"] }
         return notes + [
-            "\(old.dataDirectory) is ready for adoption as \(try place.move(isStandby: isStandby))"
+            "\(old.dataDirectory) is ready for adoption, and is now at "
+                + "\(try place.move(isStandby: isStandby))"
         ]
     }
 
@@ -151,8 +158,8 @@ public struct Adoption {
         }
         let instance = place.instance
         return notes + [
-            "the settings of \(settings.file) and of all that it includes are now in "
-                + "\(instance.data("postgresql.conf")); what was replaced is in "
+            "the settings of \(settings.file) and of all files that it includes are now in "
+                + "\(instance.data("postgresql.conf")); the replaced files are saved in "
                 + "\(instance.data(try originals.keep()))"
         ]
     }

@@ -12,7 +12,7 @@ struct AdoptionPlace {
     var stays: Bool { Files.isSame(old.dataDirectory, instance.dataDirectory) }
 
     private var staying: String {
-        "set data_directory = '\(old.dataDirectory)', and the data stays where it is"
+        "set data_directory = '\(old.dataDirectory)' to leave the data where it is"
     }
 
     /// - Returns: why the directory can't become `data_directory`, each with its remedy.
@@ -23,23 +23,27 @@ struct AdoptionPlace {
             var there = instance
             there.dataDirectory = other
             if !DataDirectory.isAbsent(there) {
-                found.append("\(other) holds data already: move that away first")
+                found.append("\(other) holds data already: move that directory away first")
             }
         }
         let data = instance.dataDirectory
         if !stays, Files.isMountPoint(data) || Files.target(of: data) != nil {
-            found.append("data_directory (\(data)) is a mount point or a link: name a directory below it")
+            found.append(
+                "data_directory (\(data)) is a mount point or a symbolic link: set data_directory to "
+                    + "a subdirectory of it")
         }
         let (from, to) = (Files.directory(of: old.dataDirectory), Files.directory(of: instance.dataDirectory))
         // The agent keeps markers and clones beside the data directory.
         for path in Set([from, to]).sorted() where access(path, W_OK | X_OK) != 0 {
             found.append(
-                "\(OwnUser.name) must be able to write in \(path): install -d -o \(OwnUser.name) \(path)")
+                "\(OwnUser.name) must be able to write in \(path). Run: install -d -o "
+                    + "\(OwnUser.name) \(path)")
         }
         if Files.isMountPoint(old.dataDirectory) {
             found.append(
-                "\(old.dataDirectory) is a mount point, which a clone could not replace: move its "
-                    + "files into a directory on that disk, and name that in data_directory")
+                "\(old.dataDirectory) is a mount point, so it could not be replaced when this node "
+                    + "is cloned again: move its files into a subdirectory on that disk, and set "
+                    + "data_directory to that subdirectory")
         } else if !stays, Files.exists(to), try !canRename(from, to) {
             found.append(
                 "\(old.dataDirectory) is not on the same file system as data_directory "
@@ -67,7 +71,8 @@ struct AdoptionPlace {
     }
 
     func obstacle(_ what: String) -> String {
-        "\(what) depends on where the directory is, and the directory would move: change it, or \(staying)"
+        "\(what) depends on the location of the data directory, which adopt would move: change that "
+            + "path, or \(staying)"
     }
 
     func linkObstacles() throws -> [String] {
@@ -77,7 +82,8 @@ struct AdoptionPlace {
         return (PostgresFiles.directories + spaces).compactMap { name in
             guard let target = Files.target(of: old.data(name)) else { return nil }
             guard Files.isDirectory(old.data(name)) else {
-                return "\(old.data(name)) is a link to \(target), which is not there: mount its disk"
+                return "\(old.data(name)) is a link to \(target), which does not exist: mount the disk "
+                    + "that holds it"
             }
             return isBrokenByMove(target) ? obstacle("the link \(old.data(name)) to \(target)") : nil
         }

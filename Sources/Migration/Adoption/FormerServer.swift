@@ -55,7 +55,8 @@ struct FormerServer {
             } else {
                 throw PostgresError.refused(
                     old.data("postmaster.opts"),
-                    "Postgres was started with the option \(flag), which can't be kept: start it once without"
+                    "Postgres was started with the option \(flag), which adopt can't carry over: "
+                        + "start Postgres once without that option"
                 )
             }
         }
@@ -95,7 +96,7 @@ struct FormerServer {
         let places = [configurationDirectory, old.dataDirectory, debianDirectory].compactMap { $0 }
         guard let path = places.map({ $0 + "/postgresql.conf" }).first(where: Files.exists) else {
             throw PostgresError.refused(
-                old.dataDirectory, "there is no postgresql.conf in it, and none in \(debianDirectory)")
+                old.dataDirectory, "there is no postgresql.conf in this directory or in \(debianDirectory)")
         }
         return path
     }
@@ -162,8 +163,9 @@ struct FormerServer {
         guard handle.waitUntilGone(until: .after(Self.stopTimeout)) else {
             throw PostgresError.refused(
                 "stopping Postgres",
-                "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: its server log "
-                    + "says what it waits for. Run adopt again when it has ended")
+                "process \(handle.pid) still runs after \(Self.stopTimeout.wholeSeconds) s: the "
+                    + "Postgres log shows what it is waiting for. Run adopt again when the process has "
+                    + "exited")
         }
     }
 }

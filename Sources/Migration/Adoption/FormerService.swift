@@ -14,19 +14,20 @@ struct FormerService {
         if mode == "auto" {
             let name = settingsDirectory.split(separator: "/").suffix(2).joined(separator: "-")
             report.lines.append(
-                "postgresql@\(name).service would start the old Postgres at the next boot: "
-                    + "echo manual > \(start)")
+                "postgresql@\(name).service would start the old Postgres at the next boot. To "
+                    + "prevent that, run: echo manual > \(start)")
         }
         guard let pid = server.postmaster?.entry.pid, let unit = Self.unit(of: pid) else { return }
         let properties = Self.properties(of: unit)
         guard properties["MainPID"] == String(pid) else { return }
         if let restart = properties["Restart"], ["always", "on-success"].contains(restart) {
             report.obstacles.append(
-                "\(unit) has Restart=\(restart), and would start Postgres again at once: "
+                "\(unit) has Restart=\(restart), and would start Postgres again at once. First run: "
                     + "systemctl disable --now \(unit)")
         } else if mode == nil, properties["UnitFileState"] == "enabled" {
             report.lines.append(
-                "\(unit) would start the old Postgres at the next boot: systemctl disable \(unit)")
+                "\(unit) would start the old Postgres at the next boot. To prevent that, run: "
+                    + "systemctl disable \(unit)")
         }
     }
 

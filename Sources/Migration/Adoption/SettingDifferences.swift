@@ -124,16 +124,18 @@ struct SettingDifferences {
 
     func notes() throws -> [String] {
         var notes = try portNotes() + fileNotes()
-        notes.append("shared_memory_size and its like follow from the settings above")
+        notes.append(
+            "computed parameters such as shared_memory_size are not listed, but change with the "
+                + "settings above")
         if assigned["max_slot_wal_keep_size"] == nil {
             notes.append(
-                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL: to keep another "
-                    + "limit, or none (-1), set it before you adopt")
+                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL: to use "
+                    + "another limit, or no limit (-1), set that parameter before you adopt")
         }
         if try now("archive_mode") != "off" {
             notes.append(
-                "archiving goes on from whichever member is the primary: each needs the command and "
-                    + "the archive"
+                "WAL archiving continues on whichever member is the primary, so every member needs "
+                    + "the archive command and access to the archive"
             )
         }
         if let names = assigned["synchronous_standby_names"], !names.isEmpty {
@@ -144,40 +146,44 @@ struct SettingDifferences {
     }
 
     private static func waiting(in mode: String) -> String {
-        let strict = "; quorum_strict is the mode in which they always wait"
+        let strict = ". To make commits always wait, use quorum_strict"
         return "with synchronous_mode = \(mode) "
             + ([
-                "off": "they will not" + strict,
-                "auto": "they will once three members are valid, and go on without a standby that is lost"
+                "off": "commits will not wait" + strict,
+                "auto": "commits will wait once three members have valid data, but will stop waiting for "
+                    + "a standby that fails"
                     + strict,
-                "quorum": "they will once a standby is a member, and go on without one that is lost" + strict,
-            ][mode] ?? "they wait only for standbys that are members")
+                "quorum": "commits will wait once a standby has joined the cluster, but will stop waiting "
+                    + "for a standby that fails" + strict,
+            ][mode] ?? "commits wait only for standbys that have joined the cluster")
     }
 
     private func portNotes() throws -> [String] {
-        var notes = ["Postgres listens on port \(instance.port); it had \(try now("port"))"]
+        var notes = ["Postgres will listen on port \(instance.port) (previously \(try now("port")))"]
         if terms.proxyPort != 0 {
-            notes[0] += ". Port \(terms.proxyPort) is the proxy, which leads to the primary from every node"
+            notes[0] += ". Port \(terms.proxyPort) is the proxy, which routes to the primary on every node"
         }
         if try !["*", instance.listenAddresses].contains(now("listen_addresses")) {
             notes.append(
-                "clients may come from networks that could not reach Postgres before: only the access rules "
-                    + "and listen_address keep them out")
+                "clients may be able to connect from networks that could not reach Postgres before: "
+                    + "only the access rules and listen_address keep them out")
         }
         return try notes + [socketNote()]
     }
 
     private func socketNote() throws -> String {
         let usual = SocketLinks.usualDirectory
-        let clients = "clients and jobs that use a socket, such as those of pg_cron,"
+        let clients = "clients and jobs that use a Unix socket, such as those of pg_cron,"
         if let directory = terms.proxySocketDirectory {
             return
-                "the socket of port \(terms.proxyPort) in \(directory) leads to the primary, where "
-                + "\(clients) meet the rules for 127.0.0.1, and not the local ones"
+                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary: "
+                + "\(clients) are checked against the access rules for 127.0.0.1, not against the "
+                + "rules of type local"
         }
         let place = terms.mayShareMachine ? "" : ", and linked from \(usual)"
-        return "the unix socket is in \(instance.socketDirectory)\(place); it was in "
-            + "\(try now("unix_socket_directories")): \(clients) fail with any other directory"
+        return "the Unix socket will be in \(instance.socketDirectory)\(place) (previously in "
+            + "\(try now("unix_socket_directories"))): \(clients) will fail if they look in any other "
+            + "directory"
     }
 
     private func fileNotes() -> [String] {
@@ -188,6 +194,10 @@ struct SettingDifferences {
             return "\(path) (\(name))"
         }
         return outside.isEmpty
-            ? [] : ["every member needs these, and no clone copies them: " + outside.joined(separator: ", ")]
+            ? []
+            : [
+                "every member needs these paths, which are outside the data directory and are not "
+                    + "copied by a clone: " + outside.joined(separator: ", ")
+            ]
     }
 }

@@ -46,7 +46,8 @@ public struct CopyAdoption {
         if let obstacle = try place.obstacles().first { throw PostgresError.refused(doing, obstacle) }
         if let running = Postmaster.find(copy) {
             throw PostgresError.refused(
-                doing, "Postgres runs in it (process \(running.entry.pid)): stop it first")
+                doing,
+                "Postgres is running in this directory (process \(running.entry.pid)): stop it first")
         }
         try files.checkApart()
         return try CopyOrigin(of: copy)
@@ -74,15 +75,17 @@ public struct CopyAdoption {
         try Files.replaceDurably(copy.adoptedMarker, [])
         let notes =
             try kept() + [
-                renamed, "\(copy.dataDirectory) is ready for adoption as \(place.move(isStandby: false))",
+                renamed,
+                "\(copy.dataDirectory) is ready for adoption, and is now at "
+                    + "\(place.move(isStandby: false))",
             ]
         try Files.removeDurably("\(instance.adoptedDirectory)/\(Self.notesName)")
         return notes
     }
 
     private static let passwordNotes = [
-        "roles and their passwords stay, but the operator's role and the replication role get the new "
-            + "cluster's passwords",
+        "roles and their passwords are kept, but the operator's role and the replication role get "
+            + "the new cluster's passwords",
         "the new cluster has no backups until you run: matriarch backup configure",
     ]
 
@@ -110,7 +113,10 @@ public struct CopyAdoption {
         where Files.exists(path) {
             let aside = Files.unusedName(instance.dataDirectory + ".origin")
             try Files.renameDurably(path, to: aside)
-            try note(["data that a clone of the origin had replaced is now in \(aside): you may delete it"])
+            try note([
+                "an old data directory, left over from a clone in the original cluster, was moved to "
+                    + "\(aside): you may delete it"
+            ])
         }
     }
 

@@ -13,25 +13,25 @@ struct CopyCheck {
         let marks = [RewindTarget.name, "matriarch.new_wal", "matriarch.old_wal"].map(copy.data)
         if let mark = ([copy.tornMarker] + marks).first(where: Files.exists) {
             throw refusal(
-                "it was copied during a clone, a rewind or a move of its WAL (\(mark) is there): "
-                    + "adopt another copy")
+                "the copy was taken during a clone, a rewind or a move of the WAL directory (\(mark) "
+                    + "exists): adopt another copy")
         }
         for subpath in try subpaths() where !Files.isDirectory(copy.data(subpath)) {
             guard let target = Files.target(of: copy.data(subpath)) else { continue }
             throw refusal(
-                "\(subpath) is a link to \(target), which is not there: put the copy of that directory "
-                    + "there, or let the link lead to it")
+                "\(subpath) is a link to \(target), which does not exist: put the copy of that "
+                    + "directory at that path, or point the link at the copy")
         }
         for subpath in ["base", "global", "pg_xact", "pg_wal"]
         where try PostgresFiles.names(in: copy.data(subpath), as: subpath).isEmpty {
             throw refusal(
-                "\(subpath) is missing or empty, so the copy is incomplete: copy all disks of the member "
-                    + "at one instant, while it neither clones nor rewinds")
+                "\(subpath) is missing or empty, so the copy is incomplete: copy all disks of the "
+                    + "member at the same instant, while the member is not being cloned or rewound")
         }
         if Files.exists(copy.data("backup_label")), Files.size(of: copy.data("tablespace_map")) ?? 0 > 0 {
             throw refusal(
-                "its tablespace_map names the origin's directories: let the links in pg_tblspc lead to the "
-                    + "copies of the tablespaces, and remove that file")
+                "the copy's tablespace_map lists the original server's directories: point the links "
+                    + "in pg_tblspc at the copies of the tablespaces, and remove tablespace_map")
         }
     }
 
@@ -39,15 +39,15 @@ struct CopyCheck {
     func checkApart() throws {
         let servers = try Self.servers()
         if let own = servers.first(where: { Files.isSame($0.directory, directory) }) {
-            throw refusal("Postgres runs in it (process \(own.pid)): stop it first")
+            throw refusal("Postgres is running in this directory (process \(own.pid)): stop it first")
         }
         let own = try subpaths() + ["global/pg_control"]
         let others = Set(servers.map(\.directory) + namedOrigins()).filter { !Files.isSame($0, directory) }
         for other in others.sorted() {
             if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
                 throw refusal(
-                    "\(shared) leads to files that the data directory \(other) uses: copy them too, and "
-                        + "let \(copy.data(shared)) lead to the copy")
+                    "\(shared) leads to files that the data directory \(other) uses: copy those "
+                        + "files too, and point \(copy.data(shared)) at the new copy")
             }
         }
         // A directory that can't be read matters only if the WAL creates a tablespace.
@@ -55,8 +55,9 @@ struct CopyCheck {
         if case .success([]) = used { return }
         for path in try tablespacesInWAL() where try used.get().contains(where: { Files.isSame($0, path) }) {
             throw refusal(
-                "its WAL creates the tablespace \(path), which another data directory on this machine "
-                    + "uses: adopt it on another machine, or take a copy after the next checkpoint")
+                "its WAL creates the tablespace \(path), which another data directory on this "
+                    + "machine uses: adopt the copy on another machine, or take a new copy after the next "
+                    + "checkpoint")
         }
     }
 

@@ -25,7 +25,8 @@ struct CopyRecovery {
             let said = copy.cause(ofFailed: "postgres", saying: error)
             throw PostgresError.refused(
                 doing,
-                "Postgres can't recover it: \(said). A copy must hold the data and the WAL of one instant")
+                "Postgres can't recover the copy: \(said). The data and the WAL must be copied at "
+                    + "the same instant")
         }
         return Self.notes(from: output)
     }
@@ -46,8 +47,8 @@ struct CopyRecovery {
         output.matches(of: #/(subscriptions|prepared) = "(.*)"\t/#).map { match in
             match.1 == "prepared"
                 ? "these prepared transactions wait for COMMIT PREPARED or ROLLBACK PREPARED: \(match.2)"
-                : "these logical subscriptions are disabled and have no slot, since the origin uses "
-                    + "their slots: \(match.2)"
+                : "these logical subscriptions are disabled and have no slot, because the original "
+                    + "cluster uses their slots: \(match.2)"
         }
     }
 }

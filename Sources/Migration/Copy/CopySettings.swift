@@ -33,15 +33,17 @@ package struct CopySettings {
         let kept = try keys(in: shared).filter { !Self.originKeys.contains($0) }
         if !kept.isEmpty {
             notes.append(
-                "the origin's cluster-wide settings are kept in postgresql.conf: "
+                "these cluster-wide settings of the original cluster are kept in postgresql.conf: "
                     + kept.joined(separator: ", "))
         }
         let removed = Set(try [main, automatic, shared].flatMap(keys)).intersection(Self.originKeys)
         if !removed.isEmpty {
-            notes.append("these settings are not taken over: " + removed.sorted().joined(separator: ", "))
+            notes.append(
+                "these settings of the original cluster are not carried over: "
+                    + removed.sorted().joined(separator: ", "))
         }
         if try rules() != nil {
-            notes.append("the origin's access rules stay in force: see `matriarch access show`")
+            notes.append("the original cluster's access rules stay in force: see `matriarch access show`")
         }
         return notes
     }

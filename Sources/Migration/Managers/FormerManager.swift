@@ -124,20 +124,26 @@ struct FormerManager {
             slots.members.filter { isStandby || slots.certain[$0] != nil },
             slots.members.filter { !isStandby && slots.certain[$0] == nil }
         )
-        let fate = isStandby ? "are dropped" : "stay until those standbys are members, and are then dropped"
+        let fate =
+            isStandby
+            ? "are dropped" : "are kept until those standbys have joined the cluster, and are then dropped"
         let lists: [(String, [String])] = [
             ("the slots of the former manager's standbys \(fate)", certain),
-            ("slots that may be of Patroni's members stay until a member of that name has joined", others),
             (
-                "Patroni's copies of logical slots are dropped, and copied anew from the primary",
+                "slots that may belong to Patroni's members are kept until a member with the same "
+                    + "name has joined", others
+            ),
+            (
+                "Patroni's copies of logical slots are dropped, and copied again from the primary",
                 slots.copies
             ),
             (
-                "Patroni's permanent slots stay; drop those that nothing reads, or they keep WAL",
+                "Patroni's permanent slots are kept; drop any that nothing reads, because they "
+                    + "retain WAL",
                 slots.permanent
             ),
-            ("taken out of shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
-            ("Patroni's files go to \(OriginalFiles.name)", patroni?.files ?? []),
+            ("this library is removed from shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
+            ("Patroni's files are moved to \(OriginalFiles.name)", patroni?.files ?? []),
         ]
         return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }
     }
@@ -146,24 +152,27 @@ struct FormerManager {
         var warnings: [String] = []
         if patroni?.isPaused == false, !isStandby {
             warnings.append(
-                "WARNING: Patroni was not paused. If it runs on another machine, it promotes a standby when "
-                    + "this Postgres is stopped, or has done so. Before you start matriarchd, make sure that "
-                    + "no Patroni runs and that no other server is a primary")
+                "WARNING: Patroni was not paused. If it runs on another machine, it promotes a "
+                    + "standby when this Postgres is stopped, or has already done so. Before you start "
+                    + "matriarchd, make sure that no Patroni runs and that no other server is a primary")
         }
         if managers.contains(.repmgr), !isStandby, sessions == nil {
             warnings.append(
-                "WARNING: without a session in this Postgres, a repmgrd on another machine can't be seen. It "
-                    + "promotes a standby when this Postgres is stopped, or has done so. Before you start "
-                    + "matriarchd, make sure that no repmgrd runs and that no other server is a primary")
+                "WARNING: adopt is not connected to this Postgres, so a repmgrd on another machine "
+                    + "can't be seen. If one is running, it promotes a standby when this Postgres is "
+                    + "stopped, or has already done so. Before you start matriarchd, make sure that no "
+                    + "repmgrd runs and that no other server is a primary")
         }
         if managers.contains(.repmgr), !isStandby {
             warnings.append(
-                "repmgr's extension, database and role stay. When all standbys are members, drop them: "
-                    + "`matriarch doctor` has the commands, usually: drop database repmgr; drop role repmgr")
+                "repmgr's extension, database and role are kept. Drop them when all standbys have "
+                    + "joined the cluster. `matriarch doctor` prints the commands, usually: drop database "
+                    + "repmgr; drop role repmgr")
         }
         return warnings
             + (try managers.flatMap { try $0.enabledUnits() }).map {
-                "WARNING: \($0) starts at the next boot. If it is for this data: systemctl disable \($0)"
+                "WARNING: \($0) starts at the next boot. If that service manages this data "
+                    + "directory, run: systemctl disable \($0)"
             }
     }
 }

@@ -41,8 +41,12 @@ struct ManagerProcess {
     }
 
     var obstacle: String {
-        let what = dataDirectory == nil ? "may manage it: its configuration does not say" : "manages it"
-        return "\(manager.daemon) (process \(pid)) \(what). Also a paused one must end: \(manager.remedy)"
+        let what =
+            dataDirectory == nil
+            ? "may manage this data directory (could not tell from its configuration)"
+            : "manages this data directory"
+        return "\(manager.daemon) (process \(pid)) \(what). It must be stopped, even if it is paused: "
+            + "\(manager.remedy)"
     }
 
     private var hasOtherNetwork: Bool {

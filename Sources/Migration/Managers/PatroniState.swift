@@ -58,7 +58,8 @@ struct PatroniState {
         guard let read = try? JSONDecoder().decode(Configuration.self, from: Data(bytes)) else {
             throw PostgresError.refused(
                 "reading \(path)",
-                "it is not as Patroni writes it. If no Patroni runs on any machine, remove the file")
+                "the file is not in Patroni's format. If no Patroni runs on any machine, remove the file"
+            )
         }
         isPaused = read.pause?.isOn ?? false
         usesSlots = read.postgresql?.usesSlots?.isOn ?? true

@@ -10,7 +10,7 @@ public struct ReleaseByHand {
     private let state: DurableState
 
     private static let timeout = Duration.seconds(3)
-    private static let doing = "this data would start as a primary"
+    private static let doing = "cannot release this node, because it would start as a primary"
 
     public init(_ member: ReleasedMember, _ state: DurableState) {
         (self.member, self.state) = (member, state)
@@ -21,18 +21,23 @@ public struct ReleaseByHand {
     public func check() throws -> [String] {
         guard state.data.state != .cloning, state.data.state != .rewinding else {
             throw PostgresError.refused(
-                "the data is incomplete", "a clone or a rewind was interrupted: start matriarchd to finish it"
+                "this node's data is incomplete",
+                "a clone or a rewind was interrupted: start matriarchd to finish it"
             )
         }
         if Files.exists(member.instance.standbySignal) {
-            return ["The cluster has not agreed to this. Only this node is released, and it stays a standby"]
+            return [
+                "The cluster as a whole is not being released. Only this node is released, and it "
+                    + "stays a standby"
+            ]
         }
         // The others may have committed what this member only accepted.
         for document in [member.document, newest] where document.primaryMember?.name != member.name {
             throw PostgresError.refused(
                 Self.doing,
-                "the last primary that this node knows is \(document.primaryMember?.name ?? "none"): start "
-                    + "matriarchd so that it rejoins, or create standby.signal in the data directory")
+                "the last primary that this node knows is \(document.primaryMember?.name ?? "none"): "
+                    + "start matriarchd so that this node rejoins the cluster, or create standby.signal in "
+                    + "the data directory to release it as a standby")
         }
         let others = member.document.members.filter { $0.id.name != member.name }
         let unseen = try others.filter { try !isProvenStandby($0) && $0.kind == .data }.map(\.id.name)
@@ -41,15 +46,16 @@ public struct ReleaseByHand {
         if let signOfSuccessor {
             throw PostgresError.refused(
                 Self.doing,
-                "\(signOfSuccessor). Release \(names) first, and start Postgres there: if none is a primary, "
-                    + "run this again. Otherwise create standby.signal in the data directory first")
+                "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If none of "
+                    + "them is a primary, run this command again. Otherwise, first create standby.signal "
+                    + "in this node's data directory")
         }
         return [
-            "WARNING: this node was the primary when its agent last ran, and nothing answers on \(names). If "
-                + "another member was promoted since, or runs where this node can't reach it, there will be "
-                + "two primaries",
-            "WARNING: release the other members too, before a matriarchd starts there: they would elect a "
-                + "new primary",
+            "WARNING: this node was the primary when its agent last ran, and neither an agent nor "
+                + "Postgres answers on \(names). If another member was promoted since then, or is running "
+                + "where this node can't reach it, there will be two primaries",
+            "WARNING: release the other members too, before matriarchd starts on any of them. "
+                + "Otherwise their agents would elect a new primary",
         ]
     }
 
@@ -104,8 +110,8 @@ public struct ReleaseByHand {
                 return "a primary answers there"
             }
             return timeline > member.document.primary?.timeline ?? 0
-                ? "its standby is on a later timeline" : nil
-        } catch { return "it does not say whether it is a standby (\(error))" }
+                ? "the standby on that port is on a later timeline than this node" : nil
+        } catch { return "the check whether a standby runs on that port failed (\(error))" }
     }
 
     private static func answers(_ host: String, _ port: Int) -> Bool {

@@ -41,7 +41,7 @@ public struct ReleasedData {
         if let running = Postmaster.find(instance) {
             throw PostgresError.refused(
                 "releasing \(instance.dataDirectory)",
-                "Postgres runs in it (process \(running.entry.pid)): stop it first")
+                "Postgres is running in this directory (process \(running.entry.pid)): stop it first")
         }
         if !member.staysPrimary { try Files.replaceDurably(instance.standbySignal, []) }
         if !Files.exists(kept) { try prepare(kept) }
@@ -71,7 +71,7 @@ public struct ReleasedData {
             try Files.copyDurably(instance.data(name), to: "\(unfinished)/\(name)")
         }
         for (name, bytes) in files.contents { try Files.replaceDurably("\(unfinished)/new/\(name)", bytes) }
-        let notes = files.notes + ["The previous files are in \(kept)"]
+        let notes = files.notes + ["The previous configuration files are saved in \(kept)"]
         try Files.replaceDurably("\(unfinished)/new/\(Self.noteName)", Array(AccessRules.text(notes).utf8))
         try Files.syncDirectory(unfinished)
         try Files.renameDurably(unfinished, to: kept)

@@ -41,9 +41,9 @@ struct ReleasedFiles {
             notes.append("Correct pg_hba.conf before you start Postgres: \(failure)")
         }
         notes.append(
-            "A superuser without a password, as \(OwnUser.name) or root: psql -h "
-                + "\(member.socketDirectory.shellWord) -p \(member.port) "
-                + "-U \(access.localRole.shellWord) postgres")
+            "To connect as a superuser without a password, run this as \(OwnUser.name) or root: psql "
+                + "-h \(member.socketDirectory.shellWord) -p \(member.port) -U "
+                + "\(access.localRole.shellWord) postgres")
     }
 
     /// A standby's settings. They go where `pg_basebackup -R` puts them, and Patroni looks for them.
@@ -85,7 +85,8 @@ struct ReleasedFiles {
         let names = try Self.unusedSlots(of: member).filter(\.isLogical).map(\.name)
         guard !names.isEmpty else { return [] }
         return [
-            "Logical slots stay on the primary only; this standby loses its copies: \(SlotCopies.list(names))"
+            "Logical slots are kept on the primary only. This standby loses its copies of these "
+                + "slots: \(SlotCopies.list(names))"
         ]
     }
 
@@ -93,24 +94,28 @@ struct ReleasedFiles {
         guard member.staysPrimary else {
             guard member.record == nil else { return [] }
             return [
-                "This node was removed from its cluster: the primary may refuse it, and has no slot for it"
+                "This node was removed from its cluster, so the primary has no replication slot for "
+                    + "it and may refuse its connections"
             ]
         }
         guard case .any(let count, let names) = member.synchronousStandbys else { return [] }
         return [
-            "Each commit waits for \(count) of the standbys \(names.joined(separator: ", ")), also while "
-                + "they are down (synchronous_standby_names)"
+            "Each commit waits for \(count) of the standbys \(names.joined(separator: ", ")), and "
+                + "blocks while too few of them are up (see synchronous_standby_names)"
         ]
     }
 
     private func archiveNotes(_ tool: PgBackRest?) -> [String] {
         guard let tool else { return [] }
         return [
-            "WAL still goes to the backup repository, by \(tool.settingsFile). If you move the data "
-                + "directory, change pg1-path there, or pg_wal fills",
+            "WAL is still archived to the backup repository, as configured in \(tool.settingsFile). "
+                + "If you move the data directory, change pg1-path in that file, or archiving fails and "
+                + "pg_wal fills up",
             "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
                 + "\(tool.program.shellWord) --config=\(tool.settingsFile.shellWord) "
                 + "--stanza=\(tool.stanza) backup",
-        ] + (member.document.backups(.second) == nil ? [] : ["The second repository gets no more WAL"])
+        ]
+            + (member.document.backups(.second) == nil
+                ? [] : ["WAL is no longer archived to the second repository"])
     }
 }

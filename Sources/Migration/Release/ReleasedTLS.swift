@@ -57,8 +57,9 @@ struct ReleasedTLS {
         files[Self.serverName] = try authority.server(names: names, until: end)
         settings += [("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName)]
         notes.append(
-            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and nothing "
-                + "renews it. Clients verify it by the same authority as before (\(Self.authorityName))")
+            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and "
+                + "nothing renews it. Clients verify it with the same CA certificate as before "
+                + "(\(Self.authorityName))")
     }
 
     private mutating func copy(_ given: ReleasedMember.CertificateFiles, isRequired: Bool) throws {
@@ -70,7 +71,7 @@ struct ReleasedTLS {
         ]
         if isRequired { verification = Self.byAuthority }
         notes.append(
-            "TLS: \(Self.serverName) is a copy of \(given.certificate) and its key, and expires with it. "
-                + "Standbys log in by password")
+            "TLS: \(Self.serverName) is a copy of \(given.certificate) and its key, and expires when "
+                + "that certificate does. Standbys log in with a password")
     }
 }

@@ -20,7 +20,10 @@ struct NodeAdoption {
         let bootstraps = configuration.bootstrapExpect == 1
         guard configuration.nodeKind == .data else {
             return (
-                AdoptionReport(obstacles: ["node_kind is \(configuration.nodeKind): it holds no data"]), true
+                AdoptionReport(obstacles: [
+                    "node_kind is \(configuration.nodeKind), so this node holds no data and has "
+                        + "nothing to adopt"
+                ]), true
             )
         }
         if CopyAdoption.isCopy(directory) {
@@ -46,7 +49,7 @@ struct NodeAdoption {
         return (report, false)
     }
 
-    private static let bootstrapNote = "now start matriarchd: it bootstraps the cluster from this data"
+    private static let bootstrapNote = "now start matriarchd: it creates the cluster from this data"
     private static let joinNote = "now start matriarchd: it joins the cluster with this data"
 
     private var terms: AdoptionTerms {
@@ -75,18 +78,22 @@ struct NodeAdoption {
         var found: [String] = []
         if !adoption.isStandby {
             do { try configuration.checkBootstrapsAlone() } catch {
-                found.append("\(error). A former primary joins as a standby once it has a standby.signal")
+                found.append(
+                    "\(error). To add a former primary as a standby, first create standby.signal in "
+                        + "its data directory")
             }
         } else if configuration.bootstrapExpect == 1 {
             found.append(
-                "\(directory) is the data directory of a standby, which can only join a cluster: adopt the "
-                    + "primary's on its node, and here set peers and leave bootstrap_expect out")
+                "\(directory) is the data directory of a standby, which can only join a cluster: "
+                    + "adopt the primary's data directory on the primary's node. On this node, set peers "
+                    + "and leave bootstrap_expect out")
         } else if let own = adoption.systemIdentifier,
             let theirs = PeerSystem(configuration: configuration).identifier, theirs != String(own)
         {
             found.append(
-                "\(directory) belongs to another system (\(own), the cluster's is \(theirs)): adopt "
-                    + "a standby of the cluster's primary, or start matriarchd without data, and it clones")
+                "\(directory) belongs to another system (its system identifier is \(own), the "
+                    + "cluster's is \(theirs)): adopt a standby of the cluster's primary, or start "
+                    + "matriarchd without data so that it clones the data from the cluster")
         }
         do { try configuration.checkNeverRan() } catch { found.append("\(error)") }
         var moved = configuration
@@ -143,8 +150,9 @@ struct NodeAdoption {
         let known = configuration.peers.map(\.host).filter(members.contains)
         guard !known.isEmpty else { return }
         throw StartError(
-            "peers names members of the cluster that this copy came from (\(known.joined(separator: ", "))), "
-                + "and this node would ask to join it: remove peers here; the nodes that join name this one")
+            "peers names members of the cluster that this copy came from "
+                + "(\(known.joined(separator: ", "))), so this node would try to join that cluster: remove "
+                + "peers here, and list this node in peers on the nodes that join the new cluster")
     }
 
     private func checkSecret(_ origin: CopyOrigin, _ state: CopiedState?) throws {
@@ -156,8 +164,9 @@ struct NodeAdoption {
         guard origin.hasSecret(hexadecimal: secret.hexadecimal) || rotated?.successor(of: secret) != nil
         else { return }
         throw StartError(
-            "\(path) holds the secret of the cluster that this copy came from: run 'matriarch secret create "
-                + "--output FILE', and name FILE in cluster_secret_file on all nodes of the new cluster")
+            "\(path) holds the secret of the cluster that this copy came from: run 'matriarch secret "
+                + "create --output FILE', and set cluster_secret_file to FILE on all nodes of the new "
+                + "cluster")
     }
 
     private func setAside(_ state: CopiedState, _ origin: CopyOrigin) throws -> [String] {
@@ -168,27 +177,39 @@ struct NodeAdoption {
         ]
         let aside = try state.setAside(
             as: "origin-\(origin.systemIdentifier)", sparing: named.compactMap { $0 })
-        return ["the origin's state, with its keys and passwords, is set aside in \(aside): delete it"]
+        return [
+            "the copied state of the original cluster, with its keys and passwords, is set aside in "
+                + "\(aside): delete that directory"
+        ]
     }
 
     /// Creates the secret where the agent would keep it.
     private func secretNotes(_ origin: CopyOrigin) throws -> [String] {
         let path = configuration.clusterSecretPath
         if configuration.tlsCAFile != nil {
-            return ["if tls_ca_file is the origin's authority, the origin's members accept this node's proof"]
+            return [
+                "if tls_ca_file is the original cluster's CA, the members of that cluster will "
+                    + "accept this node's certificate"
+            ]
         }
         if configuration.clusterSecretFile == nil, !Files.exists(path) {
             _ = try ClusterSecret.create(path)
             return ["the new cluster has a new secret, which the nodes that join need: \(path)"]
         }
         guard origin.isRecoveredByHand || !origin.knowsSecret else { return [] }
-        return ["if the origin still runs, \(path) must not be its secret, and peers must not name it"]
+        return [
+            "if the original cluster still runs, \(path) must not hold that cluster's secret, and "
+                + "peers must not list its members"
+        ]
     }
 
     private var passwordNotes: [String] {
         let given = [configuration.operatorPasswordFile, configuration.replicationPasswordFile]
             .compactMap { $0 }.filter(Files.exists)
-        return given.map { "the new cluster takes a password from \($0): change it if it is the origin's" }
+        return given.map {
+            "the new cluster takes a password from \($0): change that password if the original "
+                + "cluster uses it too"
+        }
             + ["the operator's password will be in \(configuration.operatorPasswordPath)"]
     }
 }

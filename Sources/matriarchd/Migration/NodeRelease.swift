@@ -73,10 +73,11 @@ struct NodeRelease {
         let passwords =
             "The passwords of \(document.credentials.operatorRole) and "
             + "\(document.credentials.replicationRole) are in \(configuration.stateDirectory)"
-        return ["\(name) is released: it is \(member.role). Nothing fails over any more"]
+        return ["\(name) is released: it is \(member.role). There is no automatic failover any more"]
             + (notes + [passwords]).map { "- \($0)" }
             + [
-                "On each machine, run this (on a witness only the first), or hand over to another manager:",
+                "On each machine, run these commands (on a witness, only the first), or hand "
+                    + "Postgres over to another manager such as Patroni:",
                 disable, start,
             ]
     }
@@ -123,8 +124,8 @@ struct NodeRelease {
             instance.hasData
             ? "run `matriarch adopt --stop \(data)`, on the primary first"
             : "adopt the data where it is now (`matriarch adopt`), or delete \(mark) to start without data"
-        return "this node was released, and matriarchd leaves its Postgres alone: run `systemctl disable "
-            + "matriarchd`. To come back, \(way)"
+        return "this node was released, so matriarchd no longer manages its Postgres: run `systemctl "
+            + "disable matriarchd`. To use Matriarch again, \(way)"
     }
 
     /// Removes the marks of a release, once the data is adopted again.

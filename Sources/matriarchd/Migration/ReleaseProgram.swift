@@ -17,7 +17,7 @@ struct ReleaseProgram {
 
     func run() -> ExitCode {
         do { return try lockAndRelease() } catch let held as FileLock.Held {
-            StandardOutput.complain("matriarchd: an agent uses the state directory (\(held))\n")
+            StandardOutput.complain("matriarchd: a running agent is using the state directory (\(held))\n")
             return .tryAgain
         } catch {
             StandardOutput.complain("matriarchd: \(error)\n")
@@ -44,7 +44,10 @@ struct ReleaseProgram {
         if configuration.isReleased {
             guard isCheck else { return output(try release.finish()) }
             let isDone = try ReleaseMark.read(configuration)?.document == nil
-            return output(["\(configuration.nodeName) is released" + (isDone ? "" : ", but not plain yet")])
+            return output([
+                "\(configuration.nodeName) is released"
+                    + (isDone ? "" : ", but its conversion to plain Postgres is not finished yet")
+            ])
         }
         let state = try loadState()
         guard let document = state.hard.committed?.document else {
@@ -54,7 +57,7 @@ struct ReleaseProgram {
         if isCheck { return output(plan) }
         guard document.isReleased || modifiers.contains(.yes) else {
             _ = output(plan)
-            StandardOutput.complain("matriarchd: nothing was changed: say --yes to agree\n")
+            StandardOutput.complain("matriarchd: nothing was changed: add --yes to confirm\n")
             return .usage
         }
         try release.begin(document)
@@ -65,10 +68,14 @@ struct ReleaseProgram {
         -> [String]
     {
         guard let member = release.member(of: document) else {
-            return ["\(configuration.nodeName) has no data: matriarchd ends there"]
+            return [
+                "\(configuration.nodeName) has no data: the release only stops matriarchd on that node"
+            ]
         }
         if let parent = configuration.postgresInstance.postmasterParent, parent != release.guardProcess?.pid {
-            throw StartError("somebody has started Postgres in \(configuration.dataDirectory): stop it first")
+            throw StartError(
+                "Postgres was started outside Matriarch in \(configuration.dataDirectory): stop it first"
+            )
         }
         let warnings = document.isReleased ? [] : try ReleaseByHand(member, state).check()
         return try ["\(configuration.nodeName) becomes \(member.role)"] + ReleasedData(member).preview()
@@ -78,7 +85,7 @@ struct ReleaseProgram {
     private func loadState() throws -> DurableState {
         let directory = configuration.stateDirectory
         guard !configuration.stateSlots.isEmpty else {
-            throw StartError("there is no state in \(directory), so there is nothing to release")
+            throw StartError("there is no agent state in \(directory), so there is nothing to release")
         }
         var file = TwoSlotFile(directory: directory)
         guard case .loaded(let bytes, _, _) = try file.load() else {

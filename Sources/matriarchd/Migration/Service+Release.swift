@@ -34,7 +34,9 @@ extension Service {
             for line in try release.finish() { Log.notice(line) }
             return 0
         } catch {
-            Log.error("the release is not complete: \(error). Then run `matriarch release` on this node")
+            Log.error(
+                "the release is not complete: \(error). Fix that problem, and then run `matriarch "
+                    + "release` on this node")
             return Program.configurationExit
         }
     }
