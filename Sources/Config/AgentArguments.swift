@@ -87,13 +87,13 @@ public struct AgentArguments: Hashable, Sendable {
 
     /// What there is besides the settings, for the help and the manual page.
     public static let options = [
-        ("--config FILE", "settings; \(ConfigurationSources.standardPath) if not given"),
-        ("--check-config", "check all settings, print what follows from them, and exit (0 or 78)"),
-        ("--describe-config", "print the annotated sample file"),
-        ("--run-guard", "become the guard of this node, as the settings want it; for its systemd unit"),
-        ("--run-proxy", "the same for the proxy"),
-        ("--adopt DIRECTORY", "take existing data over; run `matriarch adopt`"),
-        ("--release", "leave a plain Postgres; run `matriarch release`"),
+        ("--config FILE", "the configuration file (default: \(ConfigurationSources.standardPath))"),
+        ("--check-config", "validate all settings, print the resulting timeouts, and exit with 0 or 78"),
+        ("--describe-config", "print a sample configuration file with comments"),
+        ("--run-guard", "run matriarch-guard with this node's settings; used by its systemd unit"),
+        ("--run-proxy", "run matriarch-proxy with this node's settings; used by its systemd unit"),
+        ("--adopt DIRECTORY", "take over an existing data directory; use `matriarch adopt` instead"),
+        ("--release", "convert this node to plain Postgres; use `matriarch release` instead"),
         ("--KEY VALUE", "any setting; overrides the environment (MATRIARCH_KEY) and the file"),
     ].map { (usage: $0.0, help: $0.1) }
 

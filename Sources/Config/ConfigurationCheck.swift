@@ -32,7 +32,9 @@ struct ConfigurationCheck {
     private func certificates() -> [Finding] {
         let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
         if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
-            let problem = "with it this node issues its own certificate: take it out, or \(other)"
+            let problem =
+                "cannot be combined with \(other), because it makes this node issue its own certificate; "
+                + "remove one of the two settings"
             return [contradiction([issuer], problem)]
         }
         let parts = (configuration.isSet(issuer) ? [issuer] : own) + ["tls_ca_file"]
@@ -61,7 +63,8 @@ struct ConfigurationCheck {
             found.append(
                 contradiction(
                     ["bootstrap_expect", "peers"],
-                    "\(expected) members cannot find each other while peers is empty; set peers, or expect 1")
+                    "\(expected) members cannot find each other while peers is empty; "
+                        + "set peers, or set bootstrap_expect = 1")
             )
         }
         return found
@@ -72,13 +75,16 @@ struct ConfigurationCheck {
         guard configuration.peers.isEmpty else { return nil }
         if configuration.nodeKind != .data {
             return error(
-                contradiction(["node_kind"], "a \(configuration.nodeKind) only joins a cluster; set peers"))
+                contradiction(
+                    ["node_kind"],
+                    "a \(configuration.nodeKind) node cannot create a cluster; set peers to join one"
+                ))
         }
         let (region, home) = (configuration.region, configuration.primaryRegion)
         if region == home { return nil }
         let problem =
             "this node is in region '\(region)' and has no peers, so it cannot bootstrap the cluster; "
-            + "set region = '\(home)', or peers"
+            + "set region = '\(home)', or set peers to join an existing cluster"
         return error(contradiction(["primary_region"], problem))
     }
 
@@ -94,13 +100,14 @@ struct ConfigurationCheck {
             }
         }
         if configuration.nodeAddress.isEmpty {
-            let problem = "this machine has no address but loopback; set where peers can reach it"
+            let problem =
+                "this machine has only a loopback address; set an address that other members can reach"
             found.append(contradiction(["node_address"], problem))
         }
         if configuration.postgresBinDirectory.isEmpty, configuration.nodeKind == .data {
             let problem =
-                "there is no PostgreSQL in /usr/lib/postgresql or /usr/pgsql-VERSION; install its server, "
-                + "or set the directory"
+                "there is no PostgreSQL in /usr/lib/postgresql or /usr/pgsql-VERSION; install the server "
+                + "package, or set postgres_bin_directory"
             found.append(contradiction(["postgres_bin_directory"], problem))
         }
         return found
@@ -127,14 +134,14 @@ struct ConfigurationCheck {
             found.append(
                 contradiction(
                     ["proxy_pooler_port", "proxy_socket_directory"],
-                    "a pooler needs a way to the primary that does not lead to itself: set "
-                        + "proxy_socket_directory, and let it connect to the socket there"))
+                    "the pooler cannot connect through proxy_port, which routes back to the pooler: set "
+                        + "proxy_socket_directory, and configure the pooler to use the socket there"))
         }
         if configuration.proxyProtocol == .on, configuration.proxyPoolerPort == 0 {
             found.append(
                 contradiction(
                     ["proxy_protocol", "proxy_pooler_port"],
-                    "only a pooler can be told where clients come from: set proxy_pooler_port"))
+                    "the PROXY protocol is only sent to a connection pooler: set proxy_pooler_port"))
         }
         return found
     }
@@ -148,7 +155,8 @@ struct ConfigurationCheck {
         return others.filter { $0.1 == data || $0.1.hasPrefix(data + "/") }.map { key, path in
             contradiction(
                 [key, "data_directory"],
-                "\(path) lies in data_directory \(data), which is replaced when a node is cloned; move it out"
+                "\(path) is inside data_directory \(data), which is replaced when a node is cloned; "
+                    + "choose a directory outside it"
             )
         }
     }
@@ -163,7 +171,9 @@ struct ConfigurationCheck {
             return [contradiction(["wal_directory", key], problem)]
         }
         guard wal.hasPrefix(data + ".") else { return [] }
-        let problem = "names that begin with \(data). are the agent's, which removes them; choose another"
+        let problem =
+            "paths that begin with '\(data).' are reserved for the agent, which may delete them; "
+            + "choose another directory"
         return [contradiction(["wal_directory", "data_directory"], problem)]
     }
 
@@ -192,9 +202,10 @@ struct ConfigurationCheck {
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                is too long for a lease of \(Quantity.text(timings.lease)): after three heartbeats the \
-                round trip to a voter would have \(left), it needs \
-                \(Quantity.text(Timings.leastRoundTrip)) or more; at most \(longest)ms here, or a longer lease
+                is too long for a lease of \(Quantity.text(timings.lease)): three heartbeats would leave \
+                \(left) for the round trip to a voter, which needs at least \
+                \(Quantity.text(Timings.leastRoundTrip)); set heartbeat_interval to at most \(longest)ms, \
+                or increase lease_duration
                 """)
         ]
     }

@@ -62,7 +62,7 @@ package enum ConfigurationFile {
         if let unseen = (line.flaw == nil ? key : text).unicodeScalars.first(where: looksLikeSpace) {
             let code = String(unseen.value, radix: 16, uppercase: true)
             throw problem(
-                "the line has the character U+\(code), which only looks like a space; type it again")
+                "the line has the character U+\(code), which only looks like a space; retype the line")
         }
         switch line.flaw {
         case .noKey: throw problem("'\(text)' is not a setting; write key = 'value'")
@@ -70,7 +70,7 @@ package enum ConfigurationFile {
         case .openQuote: throw problem("\(key): the quote is not closed")
         case .rest(let after):
             let advice = "quote a value that has spaces or special characters: \(key) = '…'"
-            throw problem("\(key): '\(after)' after the value; \(advice)")
+            throw problem("\(key): unexpected '\(after)' after the value; \(advice)")
         case nil: break
         }
         guard let value = String(validating: line.valueBytes, as: UTF8.self) else {

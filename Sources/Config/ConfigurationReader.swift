@@ -135,7 +135,7 @@ struct ConfigurationReader {
         guard line.key == "include_dir" else {
             let earlier = configuration.origin(of: line.key)
             if case .file = earlier {
-                let text = "was set at \(earlier) already; this later line counts"
+                let text = "was already set at \(earlier); this later line overrides it"
                 notices.append(ConfigurationNotice(origin: origin, key: line.key, text: text))
             }
             return take(line.key, line.value, from: origin)
@@ -170,8 +170,8 @@ struct ConfigurationReader {
             let keys = Setting.all.map(\.key) + ["include_dir"]
             let hint = Nearest.suggestion(for: key, among: keys)
             let lists =
-                "; 'matriarchd --describe-config' lists all settings. A parameter of PostgreSQL goes to "
-                + "'matriarch config set' or 'config apply', with Ansible into matriarch_parameters"
+                "; 'matriarchd --describe-config' lists all settings. Set PostgreSQL parameters with "
+                + "'matriarch config set' or 'config apply', or in matriarch_parameters if you use Ansible"
             let advice = hint.isEmpty ? lists : hint
             return refuse(key, value, origin, "no such setting\(advice)")
         }
@@ -191,10 +191,10 @@ struct ConfigurationReader {
     /// that are no UTF-8 replaced already.
     private static func checkText(_ value: String) throws(Refusal) {
         if value.unicodeScalars.contains("\u{FFFD}") {
-            throw .bad("has bytes that are not UTF-8, or U+FFFD in their place; write it in UTF-8")
+            throw .bad("has bytes that are not UTF-8, or the replacement character U+FFFD; use UTF-8")
         }
         if value.unicodeScalars.contains(where: \.isControl) {
-            throw .bad("has a control character; there is no setting that may")
+            throw .bad("has a control character, which is not allowed in any setting")
         }
     }
 

@@ -61,9 +61,11 @@ public enum Quantity {
             throw .bad("is not a number with a unit; write for example \(example)")
         }
         if name.isEmpty, value == 0 { return 0 }
-        guard !name.isEmpty else { throw .bad("has no unit; write \(example), units are \(names)") }
+        guard !name.isEmpty else {
+            throw .bad("has no unit; write for example \(example) (the units are \(names))")
+        }
         guard let unit = units.first(where: { $0.name == name }) else {
-            throw .bad("has the unknown unit '\(name)'; units are \(names), case matters")
+            throw .bad("has the unknown unit '\(name)'; the units are \(names) (case-sensitive)")
         }
         let amount = value * Double(unit.factor)
         // 2^62: far above every bound of a setting, and safe to convert.

@@ -86,15 +86,16 @@ public struct Setting: Sendable {
     /// What it takes for a new value to count, for people.
     public var changeText: String {
         switch change {
-        case .reload: "A new value takes effect on reload (SIGHUP)."
-        case .restart: "A new value needs a restart of the agent alone (SIGUSR2)."
-        case .nodeRestart: "A new value needs a restart of the node (systemctl restart matriarchd)."
-        case .joining: "A member keeps the value that it joined with."
+        case .reload: "To apply a change, reload the agent (systemctl reload matriarchd)."
+        case .restart: "To apply a change, restart only the agent (send it SIGUSR2)."
+        case .nodeRestart: "To apply a change, restart the agent and Postgres (systemctl restart matriarchd)."
+        case .joining: "The value cannot be changed after the node has joined the cluster."
         case .creation:
-            "Cluster-wide: read only at bootstrap; afterwards the cluster's own value applies."
+            "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
+                + "editing the file later has no effect."
         case .shared:
-            "Cluster-wide: read only at bootstrap; "
-                + "later `matriarch config set KEY=VALUE` changes it."
+            "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
+                + "to change it later, run `matriarch config set KEY=VALUE`."
         }
     }
 

@@ -9,25 +9,25 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         let values = "\(key): '\(old)' → '\(new)' (\(origin))"
         switch change {
-        case .reload: return values + ", taken over"
+        case .reload: return values + ", applied"
         case .restart: return values + ", pending: needs a restart of matriarchd"
         case .nodeRestart: return values + ", pending: needs a restart of the node"
-        case .joining: return values + ", not acted on: a member keeps the value that it joined with"
-        case .shared: return values + ", not acted on: `matriarch config set KEY=VALUE` changes it"
-        case .creation: return values + ", not acted on: the cluster's own value rules since it was created"
+        case .joining: return values + ", ignored: cannot be changed after the node has joined"
+        case .shared: return values + ", ignored: change it with `matriarch config set KEY=VALUE`"
+        case .creation: return values + ", ignored: the file's value is used only to create the cluster"
         }
     }
 
     /// What puts the new value into force.
     public var remedy: String {
         switch change {
-        case .reload: "there: systemctl reload matriarchd"
-        case .restart: "there: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
-        case .nodeRestart: "there: systemctl restart matriarchd"
+        case .reload: "on that node, run: systemctl reload matriarchd"
+        case .restart: "on that node, run: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
+        case .nodeRestart: "on that node, run: systemctl restart matriarchd"
         case .shared: "matriarch config set \(key)=…"
         case .creation where key == "primary_region": "matriarch region move \(new)"
         case .creation where key.hasSuffix("_password_file"): "matriarch password rotate"
-        case .creation, .joining: "set it back, since it can't be changed"
+        case .creation, .joining: "restore the previous value, because this setting cannot be changed"
         }
     }
 }

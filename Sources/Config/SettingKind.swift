@@ -80,7 +80,7 @@ extension SettingKind where Value == Int {
 extension SettingKind where Value == String {
     /// A name that can be part of file names, DNS names and log lines.
     static func name(_ what: String) -> Self {
-        let allowed = "letters, digits, '-', '_' and '.', at most 63"
+        let allowed = "letters, digits, '-', '_' and '.', at most 63 characters"
         return SettingKind(
             allowed: allowed,
             parse: { (text) throws(Refusal) -> String in
@@ -89,7 +89,7 @@ extension SettingKind where Value == String {
                         || "-_.".unicodeScalars.contains(scalar)
                 }
                 guard !text.isEmpty, fits else {
-                    throw .bad("is not a \(what); allowed are \(allowed)")
+                    throw .bad("is not a valid \(what); allowed: \(allowed)")
                 }
                 guard text.utf8.count <= 63 else {
                     throw Refusal(problem: "has \(text.utf8.count) characters; a \(what) has at most 63")
@@ -100,7 +100,7 @@ extension SettingKind where Value == String {
     }
 
     /// Postgres takes paths of up to 1023 bytes, and long names are made below a directory.
-    static var path: Self { path(atMost: 512, because: "files in it have long names too") }
+    static var path: Self { path(atMost: 512, because: "the names of the files in it add to the length") }
 
     /// The path of a unix socket has at most 107 bytes, and the longest name of one is `/.s.PGSQL.65535`.
     static var socketDirectory: Self {
@@ -130,7 +130,7 @@ extension SettingKind where Value == String {
                 guard text.hasPrefix("/") else { throw .bad("is not an absolute path; begin it with /") }
                 guard text.count > 1 else { throw .bad("is the root directory; name a directory of its own") }
                 guard text.utf8.count <= limit else {
-                    let problem = "is \(text.utf8.count) bytes long; at most \(limit), as \(reason)"
+                    let problem = "is \(text.utf8.count) bytes long; at most \(limit) fit, because \(reason)"
                     throw Refusal(problem: problem)
                 }
                 return text.hasSuffix("/") ? String(text.dropLast()) : text
@@ -192,7 +192,7 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
                 let truth =
                     Set(names) == ["on", "off"] ? Boolean.read(text) : Boolean.words[text.lowercased()]
                 guard let value = Value(rawValue: truth.map { $0 ? "on" : "off" } ?? text.lowercased()) else {
-                    throw .bad("is none of \(allowed)\(Nearest.suggestion(for: text, among: names))")
+                    throw .bad("must be one of \(allowed)\(Nearest.suggestion(for: text, among: names))")
                 }
                 return value
             },
@@ -235,7 +235,7 @@ extension SettingKind where Value == [String] {
                     names.append(try one.parse(part.trimmed))
                 }
                 if let most, names.count > most {
-                    throw .bad("has \(names.count) entries; at most \(most) fit")
+                    throw .bad("has \(names.count) entries; at most \(most) are allowed")
                 }
                 return names
             },

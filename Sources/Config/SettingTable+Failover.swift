@@ -5,135 +5,155 @@ extension Setting {
             "lease_duration", \.leaseDuration, .duration(.seconds(1)...(.seconds(60))), in: .failover,
             change: .shared,
             help: """
-                How long a primary may accept writes without contact to a majority of the voters. Failover \
-                comes about this long after the primary stopped responding. \
-                Short leases need fast networks: 'matriarchd --check-config' prints the round trip that \
+                How long a primary may accept writes without contact with a majority of the voters. A \
+                failover starts about this long after the primary has stopped responding. A short lease \
+                needs a fast network: 'matriarchd --check-config' prints the longest round-trip time that \
                 the lease allows.
                 """),
         Setting(
             "lease_expiry", \.leaseExpiry, .choice, in: .failover, change: .shared, since: "0.5",
             help: """
-                What happens to a primary whose lease ends while its commits wait for a standby. 'suspend': \
-                its processes are halted for up to 20s, and go on with all sessions if no other member was \
-                promoted. 'stop': they are killed. A cluster that was created before release 0.5 has 'stop'.
+                What happens to a primary that cannot renew its lease, if it uses synchronous replication \
+                (its commits wait for a standby). With 'suspend', its processes are paused for up to 20s. If \
+                no other member was promoted in that time, they continue and all sessions survive. With \
+                'stop', its processes are killed. Clusters that were created before release 0.5 use 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,
             SettingKind<Duration>.duration(.milliseconds(20)...(.seconds(20))).orUnset, in: .failover,
             change: .restart, default: "lease_duration / 10", example: "500ms",
-            help: "How often the leader renews its lease. Three may be lost before a lease is in danger."),
+            help: """
+                How often the leader sends a heartbeat to the voters to renew its lease. Up to three \
+                heartbeats can be lost without putting the lease at risk.
+                """),
         Setting(
             "watchdog_device", \.watchdogDevice, SettingKind<String>.path.orUnset, in: .failover,
             change: .nodeRestart, default: "no watchdog", example: "/dev/watchdog",
             help: """
-                A Linux watchdog device, which resets this machine if the guard stops while its Postgres is \
-                the primary. The agent's user must be able to write to it, or Postgres does not start.
+                A Linux watchdog device. It resets this machine if the guard (matriarch-guard, the process \
+                that fences Postgres) stops working while this node is the primary. The agent's user must be \
+                able to write to the device; otherwise Postgres does not start.
                 """),
         Setting(
             "watchdog_timeout", \.watchdogTimeout, .wholeSeconds(.seconds(2)...(.seconds(52))), in: .failover,
             change: .nodeRestart,
             help: """
-                How long the guard may stand still before watchdog_device resets the machine. The cluster's \
-                lease_duration must be at least 2s longer, and another second for each 8s of this.
+                How long the guard (matriarch-guard) may be unresponsive before watchdog_device resets the \
+                machine. The cluster's lease_duration must be at least watchdog_timeout plus 2s, plus \
+                another 1s for every full 8s of watchdog_timeout. For example, a timeout of 8s needs a lease \
+                of 11s.
                 """),
         Setting(
             "synchronous_mode", \.synchronousMode, .choice, in: .failover, change: .shared,
             help: """
-                Which acknowledged commits survive a failover. 'off': asynchronous replication; the \
-                reachable standby with the most WAL is promoted, and a commit that only the lost primary had \
-                is lost. 'quorum': none is lost, because a commit returns only when a failover is sure to \
-                find it on a synchronous standby; when too few standbys answer for sync_drop the primary \
-                goes on without them, and until they are back there is no automatic failover. \
-                'quorum_strict': then commits wait instead. 'auto': 'off' until three data members of the \
-                primary region are valid, and 'quorum' from then on.
+                Controls whether a failover can lose acknowledged commits. With 'off', replication is \
+                asynchronous. A failover promotes the reachable standby with the most WAL, and commits that \
+                only the old primary had are lost. With 'quorum', no acknowledged commit is lost, because \
+                each commit waits until enough synchronous standbys have it. If too few standbys respond for \
+                the time in sync_drop, the primary continues without them, and there is no automatic \
+                failover until they are back. 'quorum_strict' is like 'quorum', except that commits keep \
+                waiting for the standbys in that case. 'auto' behaves like 'off' until three data members in \
+                the primary region have valid data, and like 'quorum' from then on.
                 """),
         Setting(
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,
             change: .shared,
             help: """
-                In mode 'off': a standby whose replication lag behind the primary's last known LSN is above \
-                this is not promoted automatically.
+                Limits the data loss in a failover when synchronous_mode is 'off'. A standby that is more \
+                than this amount of WAL behind the primary's last known LSN is not promoted automatically.
                 """),
         Setting(
             "maximum_replay_time", \.maximumReplayTime,
             SettingKind<Duration>.duration(.seconds(1)...(.seconds(86_400))).orOff, in: .failover,
             change: .shared,
             help: """
-                A standby is not ready when the WAL that it holds would take longer than this to replay, and \
-                has for half a minute. It is still promoted if no other member can write sooner.
+                The longest time that a standby should need to replay the WAL that it has already received. \
+                If the estimated time stays above this limit for 30 seconds, the standby is reported as not \
+                ready. It can still be promoted if no other member could accept writes sooner.
                 """),
         Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
             change: .reload,
             help: """
-                How long a switchover lets running transactions finish before it terminates their sessions. \
-                New clients wait meanwhile. The primary's value applies: set it alike on all members.
+                How long a switchover waits for open transactions to finish before it terminates their \
+                sessions. New connections wait during this time. The cluster uses the value on the current \
+                primary, so set the same value on all members.
                 """),
         Setting(
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long a planned stop of Postgres may take before it is killed. A primary without a \
-                successor, a rewind and an upgrade also wait for a shutdown checkpoint that still writes.
+                How long a planned shutdown of Postgres may take before Postgres is killed. In three cases \
+                the agent waits longer, as long as the shutdown checkpoint is still writing: when a primary \
+                stops and no other member takes over, before a rewind, and during an upgrade.
                 """),
         Setting(
             "cold_start_wait", \.coldStartWait, .duration(.zero...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                In mode 'off', after all nodes were down: how long to wait for the last primary before a \
-                standby, which may have less WAL, is promoted.
+                How long the cluster waits for its last primary to return after all nodes were down. After \
+                this time it promotes a standby, which may have less WAL than that primary. Applies only \
+                when synchronous_mode is 'off'.
                 """),
         Setting(
             "sync_drop", \.syncDrop, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                In mode 'quorum': how long commits wait when too few synchronous standbys answer, before the \
-                primary goes on without those that do not. The primary's value applies: set it alike on all \
+                How long commits wait when too few synchronous standbys respond. After this time, the \
+                primary continues without the unresponsive standbys. Applies only when synchronous_mode is \
+                'quorum'. The cluster uses the value on the current primary, so set the same value on all \
                 members.
                 """),
         Setting(
             "synchronous_regions", \.synchronousRegions, .names("region"), in: .failover, change: .reload,
             example: "ams",
             help: """
-                Other regions whose members are synchronous standbys too, besides those of the primary \
-                region. A failover then needs at least half of all these members: while such a region is \
-                unreachable, failover may be impossible until it is back or taken out here. Without effect \
-                in mode 'off'. All standbys there stream from the primary, whatever cascade says. The \
-                primary's value applies: set it alike on all members.
+                Additional regions whose members act as synchronous standbys, together with the members of \
+                the primary region. A failover then needs at least half of all these members. If one of \
+                these regions is unreachable, failover may therefore be impossible until the region is back \
+                or you remove it from this setting. All standbys in these regions stream directly from the \
+                primary, regardless of the setting cascade. This setting has no effect when synchronous_mode \
+                is 'off'. The cluster uses the value on the current primary, so set the same value on all \
+                members.
                 """),
         Setting(
             "dead_member_removal", \.deadMemberRemoval,
             SettingKind<Duration>.duration(.seconds(60)...(.seconds(365 * 86_400))).orOff, in: .failover,
             change: .reload,
             help: """
-                How long a member may be unreachable before it is removed as by 'matriarch member remove', \
-                with its replication slots. A voter is removed only if the remaining voters tolerate another \
-                failure, which takes three, and two of them may become primary. The time counts at the \
-                earliest from the primary's election. The primary's value applies: set it alike on all \
-                members.
+                How long a member may be unreachable before it is removed automatically, together with its \
+                replication slots, as if by 'matriarch member remove'. The time is counted from the election \
+                of the current primary at the earliest. A voter is removed only if the cluster can survive \
+                another failure afterwards: at least three voters must remain, and two of them must be able \
+                to become the primary. The cluster uses the value on the current primary, so set the same \
+                value on all members.
                 """),
         Setting(
             "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long the WAL disk may complete no write, or Postgres answer no connection, before the \
-                member counts as hung. Raise it above the longest pause that your storage recovers from.
+                A member is considered hung if its WAL disk completes no write, or its Postgres answers no \
+                connection, for this long. Set it higher than the longest stall that your storage can \
+                recover from.
                 """),
         Setting(
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
-                In mode 'off': whether a primary whose Postgres or disk hangs is fenced and a standby is \
-                promoted, though the newest commits, up to maximum_lag_on_failover, may be lost. 'off' only \
-                raises an alarm. In the quorum modes nothing can be lost, and it is always done. The \
-                primary's value applies: set it alike on all members.
+                Whether to fail over when the primary's Postgres or disk hangs and synchronous_mode is \
+                'off'. With 'on', the hung primary is fenced and a standby is promoted, which may lose the \
+                newest commits, up to maximum_lag_on_failover. With 'off', Matriarch only raises an alarm. \
+                When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a hung \
+                primary is always replaced. The cluster uses the value on the current primary, so set the \
+                same value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,
             help: """
-                Cascading replication. With 'region', one standby of each other region streams from the \
-                primary and the others there stream from it, so that the WAL crosses the distance once. \
-                'off': all standbys stream from the primary. The primary's value applies: set it alike on \
-                all members.
+                Controls cascading replication. With 'region', one standby in each region outside the \
+                primary region streams from the primary, and the other standbys in its region stream from \
+                that standby. The WAL is then sent to each region only once. With 'off', all standbys stream \
+                directly from the primary. The cluster uses the value on the current primary, so set the \
+                same value on all members.
                 """),
     ]
 }

@@ -6,112 +6,129 @@ extension Setting {
         Setting(
             "cluster_name", \.clusterName, .name("cluster name"), in: .cluster, change: .joining,
             help: """
-                The name of the cluster, the same on all of its nodes. A node refuses peers of another name, \
-                so that two clusters on one network cannot mix.
+                The name of the cluster. It must be the same on all nodes. A node refuses connections from \
+                nodes with a different cluster name, so that two clusters on the same network cannot mix.
                 """),
         Setting(
             "primary_region", \.primaryRegion, .name("region"), in: .cluster, change: .creation,
             default: "the region of the node that creates the cluster", example: "iad",
             defaultVariables: ["PRIMARY_REGION"],
             help: """
-                The region whose members vote and may become primary. It is read once, at bootstrap. From \
-                then on the cluster's value applies; a different value here is reported and has no effect.
+                The region whose members can vote and become the primary. The value is read only when the \
+                cluster is created, and is then stored in the cluster. If the value in this file differs \
+                later, the agent reports the difference and ignores it. To change the primary region, use \
+                'matriarch region move'.
                 """),
         Setting(
             "peers", \.peers, .peers, in: .cluster, change: .restart,
             example: "10.0.0.2, 10.0.0.3:5501, dns:my-pg.internal",
             help: """
-                Other members, to find the cluster by. One reachable entry is enough; the full list of \
-                members comes from the cluster. 'dns:NAME' stands for all addresses of a name. A port is \
-                only needed where it differs from peer_port here. Setting peers needs cluster_secret_file \
-                or certificates.
+                The addresses of other members, which this node contacts to find the cluster. One reachable \
+                entry is enough, because the node then gets the full list of members from the cluster. \
+                'dns:NAME' stands for all addresses that NAME resolves to. Give a port only if it differs \
+                from this node's peer_port. If you set peers, you must also set cluster_secret_file or \
+                configure certificates.
                 """),
         Setting(
             "bootstrap_expect", \.bootstrapExpect, SettingKind<Int>.integer(1...9).orUnset, in: .cluster,
             change: .restart, default: "1 when peers is empty, else not set", example: "3",
             help: """
-                How many members of the primary region must find each other before they bootstrap a new \
-                cluster. All of them must agree on one proposal, so a network partition cannot create two \
-                clusters. Without it, a node with peers only ever joins an existing cluster.
+                The number of members in the primary region that must find each other before they bootstrap \
+                (create) a new cluster. All of them must agree on the same new cluster, so a network \
+                partition cannot create two clusters. If peers is set and this setting is not, the node \
+                never creates a cluster and only joins an existing one.
                 """),
         Setting(
             "cluster_secret_file", \.clusterSecretFile, SettingKind<String>.path.orUnset, in: .cluster,
             change: .restart, example: "/etc/matriarch/cluster.secret",
             help: """
-                The secret by which members authenticate to each other: 'matriarch secret create' writes \
-                one; copy it to every node, readable only by the agent's user (mode 0600). A node without \
-                the right one is refused, and the refusal is logged with its address. A node without peers \
-                makes its own in state_directory.
+                The file with the shared secret that members use to authenticate to each other. Create it \
+                with 'matriarch secret create', copy it to every node, and make it readable only by the \
+                agent's user (mode 0600). A node with a wrong secret is refused, and the refusal is logged \
+                with the node's address. A node without peers generates its own secret in state_directory.
                 """),
         Setting(
             "tls_certificate_file", \.tlsCertificateFile, SettingKind<String>.path.orUnset, in: .cluster,
             change: .restart, example: "/etc/matriarch/node.crt",
             help: """
-                The certificate that authenticates this node to its peers, in PEM form, in place of a secret \
-                or beside one. It must name node_name and be signed for clients and servers by an authority \
-                in tls_ca_file. A new one in the same file is loaded within a minute.
+                The certificate, in PEM format, that authenticates this node to the other members. You can \
+                use certificates instead of a cluster secret or together with one. The certificate must be \
+                issued for node_name, be valid for both client and server authentication, and be signed by a \
+                certificate authority in tls_ca_file. If you replace the file, the agent loads the new \
+                certificate within a minute.
                 """),
         Setting(
             "tls_key_file", \.tlsKeyFile, SettingKind<String>.path.orUnset, in: .cluster, change: .restart,
             example: "/etc/matriarch/node.key",
-            help: "The private key of tls_certificate_file, without a password."),
+            help: """
+                The private key for tls_certificate_file. The key must not be protected by a password.
+                """),
         Setting(
             "tls_ca_file", \.tlsCAFile, SettingKind<String>.path.orUnset, in: .cluster, change: .restart,
             example: "/etc/matriarch/ca.crt",
             help: """
-                The certificates of the authorities that sign the members' certificates, and their \
-                certificate revocation lists, if any.
+                A file with the certificates of the certificate authorities (CAs) that sign the members' \
+                certificates. It may also contain their certificate revocation lists.
                 """),
         Setting(
             "tls_ca_key_file", \.tlsCAKeyFile, SettingKind<String>.path.orUnset, in: .cluster,
             change: .restart, example: "/etc/matriarch/ca.key",
             help: """
-                The private key of an authority in tls_ca_file, in place of tls_certificate_file and \
-                tls_key_file: this node then issues its own certificate, and a new one each week.
+                The private key of a certificate authority in tls_ca_file. With this key, the node issues \
+                its own certificate and renews it every week. Set it instead of tls_certificate_file and \
+                tls_key_file.
                 """),
         Setting(
             "tls", \.tls, .choice, in: .cluster, change: .shared,
             help: """
-                'on': clients are offered TLS, and replication uses it, verified both ways. The agents issue \
-                and renew the certificates. \
-                Where replication_certificates is set, the default is 'off'.
+                Whether Postgres connections use TLS. With 'on', clients can connect with TLS, and \
+                replication uses TLS with both sides verifying each other's certificate. The agents issue \
+                and renew the certificates. If replication_certificates is set, the default is 'off'.
                 """),
         Setting(
             "tls_names", \.tlsNames, .list(of: .host, atMost: 64), in: .cluster, change: .shared,
             example: "db.example.com, 10.0.0.100",
             help: """
-                Further names and addresses by which clients call any node. The certificates hold all \
-                members' addresses anyway.
+                Additional host names and IP addresses to include in every node's TLS certificate. List the \
+                names that clients use to reach the cluster, such as a DNS alias or a virtual IP. The \
+                addresses of all members are always included.
                 """),
         Setting(
             "tuning", \.tuning, .choice, in: .cluster, change: .shared,
             help: """
-                'auto': each member fits Postgres' memory, WAL and worker settings to its machine. Any value \
-                that you set wins. A cluster that began with adopted data has \
-                'off' until it is set.
+                Whether Matriarch tunes Postgres automatically. With 'auto', each member adjusts Postgres' \
+                memory, WAL and worker settings to the size of its machine. A value that you set yourself \
+                always takes precedence. In a cluster that was created with 'matriarch adopt', tuning is \
+                'off' until you set it.
                 """),
         Setting(
             "disk_read_only_at", \.diskReadOnlyAt, SettingKind<Int>.percent(30...99).orOff, in: .cluster,
             change: .shared,
             help: """
-                Applications' writes are refused once a disk with data or WAL is this full, and let in again \
-                5 points lower. An alarm comes 10 points before.
+                The disk usage at which the cluster becomes read-only. When a disk that holds data or WAL is \
+                this full, writes from applications are refused. They are accepted again when usage has \
+                dropped 5 percentage points below this limit. An alarm is raised 10 percentage points below \
+                the limit.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
             help: """
-                'keep': a session on proxy_port goes on after a planned change of the primary, with its \
-                settings and prepared statements. For that the proxy ends TLS. It applies to sessions that \
-                begin afterwards, and needs a drain_timeout above 0. 'close': such a change ends all sessions.
+                What happens to client sessions on proxy_port during a planned change of the primary. With \
+                'keep', the proxy moves each session to the new primary, together with its settings and \
+                prepared statements. To do this, the proxy terminates the client's TLS connection itself. \
+                'keep' needs a drain_timeout above 0, and applies only to sessions that start after you set \
+                it. With 'close', a change of the primary disconnects all sessions.
                 """),
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
-                'require': WAL streaming and base backups use TLS only, and the client must present a \
-                member's certificate. Without tls_ca_file the certificates are issued from the cluster's \
-                secret. Postgres presents this node's to applications too, in place of ssl_cert_file. \
-                'offer' works with both other values: take a running cluster through it, node by node. \
-                It has no effect on Postgres while tls is on.
+                Whether replication uses the members' certificates. This setting has no effect on Postgres \
+                while the setting tls is on. With 'require', WAL streaming and base backups must use TLS, \
+                and the connecting side must present a member's certificate. If tls_ca_file is not set, the \
+                certificates are derived from the cluster secret. Postgres also presents this node's \
+                certificate to applications, instead of ssl_cert_file. 'offer' is compatible with both other \
+                values. To change a running cluster, first set 'offer' on one node after the other, and then \
+                set the final value.
                 """),
     ]
 
@@ -120,14 +137,19 @@ extension Setting {
             "standby_source", \.standbySource, SettingKind<SourceAddress>.connectionString.orUnset,
             in: .cluster, change: .restart, example: "host=10.1.0.1,10.1.0.2 port=5432 user=replicator",
             help: """
-                A primary elsewhere. A cluster that is created with it copies and follows that primary until \
-                `matriarch cluster promote`. Until then the leader's value applies, and later the line may \
-                stay. Any other cluster opens no primary while a data member has this setting.
+                The connection string of a primary outside this cluster. A cluster that is created with this \
+                setting is a standby cluster: it clones that primary and replicates from it until you run \
+                `matriarch cluster promote`. Until the promotion, the cluster uses the value on its leader. \
+                After the promotion, the setting may stay in the file. Adding the setting to any other \
+                existing cluster does not make it a standby cluster. Instead, that cluster starts no primary \
+                as long as a data member has the setting.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
             in: .cluster, change: .restart, example: "/etc/matriarch/source.password",
-            help: "Its first line is the password of the user in standby_source."),
+            help: """
+                A file whose first line is the password of the user in standby_source.
+                """),
     ]
 
     private static let node = [
@@ -135,17 +157,23 @@ extension Setting {
             "node_name", \.nodeName, .name("node name"), in: .node, change: .joining,
             default: "the host name", example: "pg1", defaultVariables: ["FLY_MACHINE_ID"],
             help: """
-                The name of this node: unique in the cluster, and the same for as long as the node keeps its \
-                state. A second node of the same name is refused.
+                The name of this node. It must be unique in the cluster, and must not change as long as the \
+                node keeps its state directory. A second node with the same name is refused.
                 """),
         Setting(
             "node_address", \.nodeAddress, .host, in: .node, change: .restart,
             default: "the first address that is not loopback", example: "10.0.0.1",
-            help: "Where peers and clients reach this node: a name or an IP address, without a port."),
+            help: """
+                The host name or IP address at which other members and clients reach this node. Do not \
+                include a port.
+                """),
         Setting(
             "region", \.region, .name("region"), in: .node, change: .restart,
             defaultVariables: ["FLY_REGION"],
-            help: "Where this node is. Only healthy members of the primary region become primary."),
+            help: """
+                The region that this node is in. Only healthy members of the primary region (see \
+                primary_region) can become the primary.
+                """),
         Setting(
             "zone", \.zone, SettingKind<String>.name("zone").orUnset, in: .node, change: .restart,
             example: "eu-west-1a",
@@ -156,175 +184,218 @@ extension Setting {
         Setting(
             "node_kind", \.nodeKind, .choice, in: .node, change: .joining,
             help: """
-                A 'data' node runs Postgres, as primary or standby. A 'witness' only votes: with two data \
-                nodes it is the third voter that automatic failover needs. A 'proxy' has no vote, and only \
-                leads the clients of an application's machine to the cluster. These two run no Postgres and \
-                need none installed. A node keeps the kind that it joined with.
+                The kind of this node. A 'data' node runs Postgres, as primary or standby. A 'witness' only \
+                votes in elections; add one to a cluster of two data nodes to get the third voter that \
+                automatic failover needs. A 'proxy' node runs on an application's machine, does not vote, \
+                and only routes that machine's clients to the cluster. Witness and proxy nodes do not run \
+                Postgres and do not need it installed. The kind cannot be changed after the node has joined.
                 """),
         Setting(
             "tags", \.tags, .tags, in: .node, change: .restart, example: "nofailover, rack=b2",
             help: """
-                Tags of this node. 'nofailover': never becomes primary. 'priority=N': of several standbys \
-                with the same WAL, the one with the highest is promoted; 1 when not set, 0 is nofailover. \
-                Patroni's 'failover_priority=N' means the same where priority is not set. 'noloadbalance': \
-                proxy_readonly_port never routes here, and /replica over HTTP never answers 200. \
-                'clonefrom': base backups for new standbys are taken from here instead of from the primary. \
-                'nosync': never a synchronous standby, and a failover does not count on it. The four without \
-                a value also take a boolean, as in 'nofailover=false'. Any other key=value is a label, left \
-                alone. 'replicatefrom=NODE': stream from that standby while it streams from the primary, \
-                unless commits need this one as a synchronous standby. 'delay=1h': replays WAL that much \
-                later, has no vote, and implies nofailover, nosync and noloadbalance.
+                Tags that control how the cluster uses this node. With 'nofailover', the node never becomes \
+                the primary. With 'nosync', it is never a synchronous standby, and a failover does not rely \
+                on it. With 'noloadbalance', proxy_readonly_port never routes to this node, and its HTTP \
+                endpoint /replica never returns 200. With 'clonefrom', new standbys take their base backup \
+                from this node instead of from the primary. These four tags also accept a boolean, as in \
+                'nofailover=false'. 'priority=N' decides between standbys that have the same WAL: the one \
+                with the highest priority is promoted. The default priority is 1, and 0 means nofailover. \
+                Patroni's 'failover_priority=N' is used if priority is not set. With 'replicatefrom=NODE', \
+                this node streams from the standby NODE, as long as NODE streams from the primary and this \
+                node is not needed as a synchronous standby. With 'delay=1h', this node replays WAL with \
+                that delay and does not vote; a delay implies nofailover, nosync and noloadbalance. Any \
+                other key=value is a label for your own use, which Matriarch ignores.
                 """),
         Setting(
             "clone_from", \.cloneFrom, .choice, in: .node, change: .reload,
             help: """
-                Where this node gets its data. 'repository': from the newest backup, and from a member if \
-                that fails. 'auto': the same for 1 GB or more, unless the backup is overdue. With both, a \
-                standby fetches WAL there that the primary has removed. 'member': the repository is not used.
+                Where this node gets its data when it is cloned. With 'repository', it restores the newest \
+                backup, and copies from another member if the restore fails. 'auto' does the same if the \
+                data is 1 GB or larger and the backup is not overdue; otherwise it copies from a member. \
+                With either value, a standby also fetches WAL from the backup repository if the primary has \
+                already removed that WAL. With 'member', the node always copies from another member and does \
+                not use the repository.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .nodeRestart,
             help: """
-                The data directory of Postgres (PGDATA). When it is empty, the agent fills it: by initdb on \
-                the node that bootstraps the cluster, by a base backup elsewhere.
+                The data directory of Postgres (PGDATA). If it is empty, the agent initializes it: with \
+                initdb on the node that creates the cluster, and from a base backup on all other nodes.
                 """),
         Setting(
             "wal_directory", \.walDirectory, SettingKind<String>.path.orUnset, in: .node,
             change: .nodeRestart,
             example: "/mnt/wal/postgres",
             help: """
-                A directory for the WAL, usually on a disk of its own: pg_wal becomes a link to it, and \
-                stays one through clones and rewinds. On a node that has data the WAL is moved there before \
-                Postgres starts. Taking the setting out leaves the WAL where it is.
+                A separate directory for the WAL, usually on its own disk. The agent makes pg_wal a symbolic \
+                link to this directory, and keeps the link when the node is cloned or rewound. If the node \
+                already has data, the agent moves the WAL to this directory before Postgres starts. If you \
+                remove the setting later, the WAL stays where it is.
                 """),
         Setting(
             "tuning_memory", \.tuningMemory, SettingKind<UInt64>.size((128 << 20)...(1 << 46)).orUnset,
             in: .node, change: .restart, example: "8GB",
             help: """
-                The memory that `tuning` counts on, for a machine that runs more than this Postgres. When \
-                this is left out, that is all that the machine or the cgroup has.
+                The amount of memory that automatic tuning (see `tuning`) assumes Postgres can use. Set it \
+                if the machine also runs other services. By default, tuning uses the total memory of the \
+                machine or of the cgroup.
                 """),
         Setting(
             "pgbackrest_program", \.pgbackrestProgram, SettingKind<String>.path.orUnset, in: .node,
             change: .restart, example: "/opt/pgbackrest/bin/pgbackrest",
             help: """
-                The pgBackRest that takes backups. When this is left out, the first `pgbackrest` beside \
-                Postgres' programs, in the agent's PATH, in /usr/local/bin or in /usr/bin is used.
+                The path of the pgBackRest program that takes backups. By default, the agent uses the first \
+                `pgbackrest` that it finds in the directory of the Postgres programs, in its PATH, in \
+                /usr/local/bin or in /usr/bin.
                 """),
         Setting(
             "state_directory", \.stateDirectory, .path, in: .node, change: .nodeRestart,
             help: """
-                Where the agent keeps its Raft state: term, vote and cluster document. It must survive \
+                The directory in which the agent stores its Raft state: the election term, its vote, and its \
+                copy of the cluster's shared state (the cluster document). The directory must survive \
                 reboots. Never restore it from a backup.
                 """),
         Setting(
             "runtime_directory", \.runtimeDirectory, .socketDirectory, in: .node, change: .nodeRestart,
-            help: "Sockets, and lease state that is valid until the next boot. On a tmpfs, as /run is."),
+            help: """
+                The directory for Unix sockets, and for lease state that is valid only until the next boot. \
+                It should be on a tmpfs, such as /run.
+                """),
         Setting(
             "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .nodeRestart,
-            default: "in /usr/lib/postgresql or /usr/pgsql-*, by the data's version, else the newest",
+            default: "the data's version (else the newest) in /usr/lib/postgresql or /usr/pgsql-*",
             example: "/usr/lib/postgresql/15/bin",
-            help: "Where postgres, initdb, pg_basebackup, pg_rewind and pg_controldata are."),
+            help: """
+                The directory that contains postgres, initdb, pg_basebackup, pg_rewind and pg_controldata.
+                """),
         Setting(
             "allow_newer_postgres", \.allowNewerPostgres, .choice, in: .node, change: .restart,
             help: """
-                Lets this node run, or upgrade to, a major version of PostgreSQL that is newer than those \
-                that Matriarch was tested with. Failover may not work with it: use this for trials.
+                Allows this node to run, or upgrade to, a major version of PostgreSQL that is newer than the \
+                versions Matriarch was tested with. Failover may not work with such a version, so use this \
+                setting only for testing.
                 """),
     ]
 
     private static let ports = [
         Setting(
             "listen_address", \.listenAddress, .listenAddress, in: .ports, change: .nodeRestart,
-            help: "The address that all ports below listen on."),
+            help: """
+                The local IP address on which Postgres, the proxy and the agent listen. It applies to all \
+                ports in this section.
+                """),
         Setting(
             "postgres_port", \.postgresPort, .port, in: .ports, change: .nodeRestart,
             help: """
-                Postgres itself. Members replicate through it. Applications should use proxy_port, which \
-                always routes to the primary.
+                The port on which Postgres itself listens. Members use it for replication. Applications \
+                should use proxy_port instead, which always routes to the primary.
                 """),
         Setting(
             "proxy_port", \.proxyPort, .portOrOff, in: .ports, change: .restart,
-            help: "Read-write: on every node it routes to the writable primary."),
+            help: """
+                The port for read-write connections from applications. On every node, the proxy routes \
+                connections on this port to the current primary.
+                """),
         Setting(
             "proxy_readonly_port", \.proxyReadonlyPort, .portOrOff, in: .ports, change: .restart,
             help: """
-                Read-only: routes to the nearest healthy standby (this node's, one of its region, any \
-                other), and to the primary when there is none.
+                The port for read-only connections. The proxy routes them to the nearest healthy standby: \
+                first the standby on this node, then one in the same region, then any other. If there is no \
+                healthy standby, it routes them to the primary.
                 """),
         Setting(
             "proxy_readonly_maximum_lag", \.proxyReadonlyMaximumLag, .size(0...(1 << 40)), in: .ports,
             change: .reload,
             help: """
-                New read-only sessions go to no standby whose replication lag (WAL left to replay) is above \
-                this.
+                The largest replication lag (WAL that is not yet replayed) that a standby may have and still \
+                get new sessions from proxy_readonly_port.
                 """),
         Setting(
             "proxy_hold_time", \.proxyHoldTime, .duration(.zero...(.seconds(3600))), in: .ports,
             change: .restart,
             help: """
-                How long a new client waits at a proxy port while there is no server for it, before the \
-                connection is refused.
+                How long the proxy keeps a new connection waiting when no server is available for it, for \
+                example during a failover. After this time, the connection is refused.
                 """),
         Setting(
             "proxy_hold_limit", \.proxyHoldLimit, .integer(0...100_000), in: .ports, change: .restart,
-            help: "How many clients may wait for a server at a time. More are refused at once."),
+            help: """
+                The maximum number of connections that the proxy keeps waiting while no server is available. \
+                Further connections are refused immediately.
+                """),
         Setting(
             "proxy_socket_directory", \.proxySocketDirectory, SettingKind<String>.socketDirectory.orUnset,
             in: .ports, change: .restart, default: "no unix socket", example: "/var/run/postgresql",
             help: """
-                Makes a unix socket for proxy_port there, so that psql without a host finds the primary. It \
-                asks for a password as the port does. The directory must be below /run where systemd runs \
-                the proxy.
+                A directory in which the proxy creates a Unix socket for proxy_port, so that psql without a \
+                host name connects to the primary. Clients on this socket must give a password, as on the \
+                TCP port. If systemd runs the proxy, the directory must be under /run.
                 """),
         Setting(
             "proxy_pooler_port", \.proxyPoolerPort, .portOrOff, in: .ports, change: .restart,
             help: """
-                The port of a connection pooler on every data node. proxy_port then routes to the pooler \
-                beside the primary. Let the pooler connect to the socket in proxy_socket_directory, which \
-                always routes to Postgres itself.
+                The port of a connection pooler that you run on every data node. If it is set, proxy_port \
+                routes connections to the pooler on the primary's node instead of to Postgres. Configure the \
+                pooler to connect to the socket in proxy_socket_directory, which always routes to Postgres \
+                itself.
                 """),
         Setting(
             "proxy_protocol", \.proxyProtocol, .choice, in: .ports, change: .restart,
             help: """
-                Tells that pooler each client's address, by version 2 of the PROXY protocol. PgBouncer does \
-                not understand it; Postgres itself never gets it.
+                Whether the proxy sends each client's address to the pooler at proxy_pooler_port, using \
+                version 2 of the PROXY protocol. PgBouncer does not support this protocol. The proxy never \
+                sends it to Postgres itself.
                 """),
         Setting(
             "pgbouncer_socket", \.pgbouncerSocket, SettingKind<String>.postgresSocket.orUnset, in: .ports,
-            change: .restart, default: "there is no PgBouncer to pause",
+            change: .restart, default: "no PgBouncer is paused",
             example: "/var/run/postgresql/.s.PGSQL.6432",
             help: """
-                The Unix socket of a PgBouncer whose clients come to proxy_port of this node. matriarchd \
-                pauses it during a switchover, so that its clients only wait. It must run as the same user.
+                The Unix socket of a PgBouncer that connects to proxy_port on this node. The agent pauses \
+                this PgBouncer during a switchover, so that its clients wait instead of getting errors. \
+                PgBouncer must run as the same user as the agent.
                 """),
         Setting(
             "http_port", \.httpPort, .port, in: .ports, change: .restart,
-            help: "Checks and status over HTTP. Read-only."),
+            help: """
+                The port on which the agent serves health checks and status over HTTP. This interface is \
+                read-only.
+                """),
         Setting(
             "peer_port", \.peerPort, .port, in: .ports, change: .restart,
-            help: "Agents talk to each other here, encrypted and mutually authenticated."),
+            help: """
+                The port on which the agents communicate with each other. These connections are encrypted \
+                and mutually authenticated.
+                """),
     ]
 
     private static let roles = [
         Setting(
             "operator_role", \.operatorRole, .role, in: .roles, change: .creation,
-            help: "The superuser for people. Logs in with a password."),
+            help: """
+                The name of the superuser role for administrators. This role logs in with a password.
+                """),
         Setting(
             "admin_role", \.adminRole, .role, in: .roles, change: .creation,
-            help: "The agent's own superuser. Connects through the Unix socket only."),
+            help: """
+                The name of the superuser role that the agent itself uses. This role connects only through \
+                the Unix socket.
+                """),
         Setting(
             "replication_role", \.replicationRole, .role, in: .roles, change: .creation,
-            help: "The role that standbys replicate as. Not a superuser."),
+            help: """
+                The name of the role that standbys use for replication. This role is not a superuser.
+                """),
         Setting(
             "operator_password_file", \.operatorPasswordFile, SettingKind<String>.path.orUnset, in: .roles,
             change: .creation, default: "a password is generated at bootstrap",
             example: "/etc/matriarch/operator.password",
             help: """
-                A file (mode 0600) with the password of operator_role. Read when the cluster is created; \
-                later members get the password from the cluster, and a differing one here is reported. \
-                'matriarch password rotate' changes the password, and leaves this file as it is. The \
-                variable OPERATOR_PASSWORD may hold the password itself instead.
+                A file (mode 0600) that contains the password of operator_role. The password is set when the \
+                cluster is created. Members that join later get the password from the cluster, and report it \
+                if their file contains a different one. To change the password, use 'matriarch password \
+                rotate', which does not update this file. Instead of using a file, you can put the password \
+                in the environment variable OPERATOR_PASSWORD.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,
@@ -332,8 +403,9 @@ extension Setting {
             change: .creation, default: "a password is generated at bootstrap",
             example: "/etc/matriarch/replication.password",
             help: """
-                The same for replication_role. The variable REPL_PASSWORD may hold the password itself \
-                instead.
+                A file (mode 0600) that contains the password of replication_role. It is used in the same \
+                way as operator_password_file. Instead of using a file, you can put the password in the \
+                environment variable REPL_PASSWORD.
                 """),
     ]
 
@@ -341,24 +413,25 @@ extension Setting {
         Setting(
             "log_format", \.logFormat, .choice, in: .telling, change: .reload,
             help: """
-                'text' for people; 'json' writes an object per line, with the same fields, for programs that \
-                collect logs. The journal of systemd gets the fields as its own in both cases. Postgres, \
-                guard and proxy write their lines as text.
+                The format of the agent's log. 'text' is for people to read. 'json' writes one JSON object \
+                per line, with the same fields, for log collectors. With either format, the systemd journal \
+                receives the fields as journal fields. Postgres, the guard and the proxy always log text.
                 """),
         Setting(
             "hook_command", \.hookCommand, SettingKind<String>.path.orUnset, in: .telling, change: .reload,
             example: "/etc/matriarch/hook",
             help: """
-                A program that is run when this node's role changes, around a promotion, and for each alarm: \
-                to move a virtual IP, to change DNS, to page an operator. Its arguments are in \
-                /usr/share/doc/matriarch/operate/hooks.md. It runs as the agent's user.
+                A program that the agent runs when this node's role changes, before and after a promotion, \
+                and for each alarm. Use it, for example, to move a virtual IP, update DNS or page an \
+                operator. The program runs as the agent's user. Its arguments are described in \
+                /usr/share/doc/matriarch/operate/hooks.md.
                 """),
         Setting(
             "hook_timeout", \.hookTimeout, .duration(.seconds(1)...(.seconds(60))), in: .telling,
             change: .reload,
             help: """
-                How long hook_command may take before it is killed. A promotion waits for it once, before it \
-                begins.
+                How long hook_command may run before it is killed. A promotion waits for the hook once, \
+                before the promotion begins, so a slow hook can delay it by up to this time.
                 """),
     ]
 }

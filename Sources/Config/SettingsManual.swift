@@ -9,7 +9,7 @@ public enum SettingsManual {
             #
             # Syntax as in postgresql.conf: key = 'value', # begins a comment.
             # Units: ms s min h d, kB MB GB TB.
-            # A line that begins with # shows the default, or an example where the default is in words.
+            # Each commented-out setting shows its default, or an example if it has no fixed default.
             # Each key is also an environment variable MATRIARCH_<KEY> and a flag --key;
             # a flag overrides the environment, and the environment overrides the file.
             # More files:  include_dir = 'conf.d'   (all *.conf in it, in the order of their names)
@@ -26,18 +26,21 @@ public enum SettingsManual {
         let head = """
             # Settings
 
-            Made from the same table as the parser (`make docs`); do not edit.
+            <!-- Generated from the table of settings by `make docs`. Do not edit. -->
 
-            The agent reads `\(ConfigurationSources.standardPath)` (or `--config FILE`) in the syntax of
-            postgresql.conf: `key = 'value'`, `#` begins a comment, units are `ms s min h d` and
-            `kB MB GB TB`, `include_dir = 'conf.d'` reads all `*.conf` of a directory. Each key is also an
-            environment variable `MATRIARCH_<KEY>` and a flag `--key value`. A flag overrides the
-            environment, and the environment overrides the file. A boolean is `on`, `off`, `true`, `false`,
-            `yes`, `no`, `1` or `0`, in any case.
+            The agent reads its settings from `\(ConfigurationSources.standardPath)`, or from the file given
+            with `--config FILE`. The syntax is the same as in postgresql.conf: write `key = 'value'`, and
+            begin a comment with `#`. The units are `ms s min h d` for times and `kB MB GB TB` for sizes.
+            A boolean is `on`, `off`, `true`, `false`, `yes`, `no`, `1` or `0`, in upper or lower case.
+            The line `include_dir = 'conf.d'` reads all `*.conf` files in that directory.
 
-            `matriarchd --check-config` checks everything and says what follows from it. A setting that is
-            unknown, out of range, or contradicts another one stops the start with exit code 78; the message
-            names file, line, key and value and says what would be right.
+            You can also give each setting as an environment variable `MATRIARCH_<KEY>` or as a flag
+            `--key value`. A flag overrides the environment, and the environment overrides the file.
+
+            `matriarchd --check-config` validates all settings and prints the timeouts that result from them.
+            If a setting is unknown, is out of range or contradicts another setting, the agent does not
+            start and exits with code 78. The error message shows the file, line, key and value, and how to
+            correct the setting.
             """
         let sections = Setting.Section.allCases.map { section in
             "\n## \(section.rawValue)\n" + settings(in: section).map(pageEntry).joined()
@@ -61,22 +64,22 @@ public enum SettingsManual {
     public static func report(on configuration: Configuration, notices: [ConfigurationNotice]) -> String {
         let timings = configuration.timings
         let times = [
-            ("lease", timings.lease, "a primary may act this long without a majority"),
+            ("lease", timings.lease, "a primary may accept writes this long without reaching a majority"),
             ("heartbeat", timings.heartbeat, "the leader renews its lease this often"),
             (
                 "demotion", timings.demoteMargin,
-                "before the end of its lease, a primary without a majority stops"
+                "a primary without a majority stops this long before its lease expires"
             ),
-            ("kill", timings.killMargin, "before the end of its lease, the guard kills what still runs"),
+            ("kill", timings.killMargin, "the guard kills that primary this long before its lease expires"),
             ("promise", timings.promise, "a voter follows no other leader for this long after a heartbeat"),
-            ("round trip budget", timings.roundTripBudget, "the slowest voter must answer within this"),
+            ("round trip budget", timings.roundTripBudget, "the slowest voter must answer within this time"),
             (
                 "agent restart budget", timings.agentRestartBudget,
-                "an agent back in this time keeps its primary"
+                "the primary keeps running if its agent restarts within this time"
             ),
         ]
         var lines = [
-            "settings are good: node \(configuration.nodeName) of cluster \(configuration.clusterName)"
+            "the settings are valid: node \(configuration.nodeName) of cluster \(configuration.clusterName)"
         ]
         for (name, time, meaning) in times {
             let label = name + String(repeating: " ", count: 22 - name.count)

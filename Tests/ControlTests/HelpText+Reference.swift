@@ -8,7 +8,7 @@ extension HelpText {
             return rows.isEmpty ? "" : "\n| \(heading) | meaning |\n|---|---|\n" + lines.joined()
         }
         let sections = CommandTable.all.map { entry in
-            let others = entry.aliases.isEmpty ? "" : " Also `\(entry.aliases.joined(separator: "`, `"))`."
+            let others = entry.aliases.isEmpty ? "" : " Alias: `\(entry.aliases.joined(separator: "`, `"))`."
             let title = ([entry.name] + (entry.operand.map { [$0.usage] } ?? [])).joined(separator: " ")
             let who = entry.isReadOnly || entry.place == .program ? "\n" + permission(entry) : ""
             return "\n## \(title)\n\n\(entry.summary)\(others)\n\(entry.details)\(who)\n"
@@ -19,8 +19,12 @@ extension HelpText {
 
             <!-- Made from the table of commands by `make docs`. -->
 
-            Run `matriarch` on any member: the local agent answers, or forwards the command to the leader.
-            Unless it says otherwise, a command needs root or the agent's user. Each takes these flags:
+            You can run `matriarch` on any member. The agent on that machine (`matriarchd`) handles the
+            command, or forwards it to the leader, which is the member that the voters have elected.
+            The [glossary](../glossary.md) explains these and other terms.
+
+            Unless its description says otherwise, you must run a command as root or as the agent's user
+            (usually `postgres`). All commands accept the following flags and use the following exit codes.
 
             """ + table("flag", CommandTable.commonFlags.map { ($0.usage, $0.help) })
                 + table("exit code", ExitCode.allCases.map { ("\($0.rawValue)", $0.meaning) })

@@ -81,7 +81,7 @@ public enum ArgumentParser {
         let word = taken == 0 ? nil : rest.prefix(taken).joined(separator: "\n")
         rest.removeFirst(taken)
         if let surplus = rest.first, !entry.takesRest {
-            throw usage("'\(surplus)' is more than '\(typed)' takes", entry)
+            throw usage("unexpected argument '\(surplus)' for '\(typed)'", entry)
         }
         if let operand = entry.operand, operand.isRequired, word?.isEmpty ?? true {
             throw usage("\(typed): \(operand.value) is missing", entry)
@@ -118,7 +118,9 @@ public enum ArgumentParser {
                 continue
             }
             guard argument.hasPrefix("--") else {
-                throw UsageError(description: "\(argument): flags are written in full, such as --json")
+                throw UsageError(
+                    description:
+                        "\(argument): short flags are not supported; use the long form, such as --json")
             }
             let parts = argument.dropFirst(2).split(
                 separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -170,7 +172,7 @@ public enum ArgumentParser {
             if flag.value == "" { throw usage("--\(flag.name): the value is empty", entry) }
             if known.isRepeated, let value = flag.value {
                 if value.unicodeScalars.contains("\n") {
-                    throw usage("--\(flag.name): has a line break", entry)
+                    throw usage("--\(flag.name): the value must not contain a line break", entry)
                 }
                 arguments[known.id] = (arguments[known.id].map { $0 + "\n" } ?? "") + value
             } else if arguments.updateValue(flag.value ?? "true", forKey: known.id) != nil {

@@ -39,7 +39,7 @@ extension Invocation {
         if let name = assumptions.cluster, name != status.cluster {
             throw usage("'\(name)' is not the name of this cluster, which is \(status.cluster)")
         }
-        let notOne = "\(status.cluster) is the cluster; \(Assumptions.oneMember(typedName))"
+        let notOne = "\(status.cluster) is the cluster's name; \(Assumptions.oneMember(typedName))"
         if assumptions.member == status.cluster { throw usage(notOne) }
         // This is one of our own command lines, and is refused as for any name that is no member's.
         if namesAsMember(status.cluster), !(members + [status.node]).contains(status.cluster) {
@@ -47,7 +47,7 @@ extension Invocation {
         }
         if let name = assumptions.primary, let primary = status.primary, name != primary {
             throw SettingsRefusal(
-                description: "\(name) is not the primary, \(primary) is: nothing was changed")
+                description: "\(name) is not the primary (the primary is \(primary)); nothing was changed")
         }
         var target: String?
         switch assumptions.target {
@@ -55,7 +55,9 @@ extension Invocation {
         case .thisNode: target = status.node
         case .clusterOrMember(status.cluster) where has(.to) || !members.contains(status.cluster): break
         case .clusterOrMember(status.cluster):
-            throw usage("\(status.cluster) is the cluster and a member: use --to NODE, or no name")
+            throw usage(
+                "\(status.cluster) names both the cluster and a member: use --to NODE, or omit the name"
+            )
         case .clusterOrMember(let name):
             guard members.contains(name) else {
                 throw usage(
@@ -66,7 +68,8 @@ extension Invocation {
         }
         var settled = self
         if let target, let other = settled.arguments.updateValue(target, forKey: .to), other != target {
-            throw usage("both \(target) and \(other) are to become the primary: use --to NODE alone")
+            throw usage(
+                "both \(target) and \(other) were given as the new primary: give only one, with --to NODE")
         }
         return settled
     }

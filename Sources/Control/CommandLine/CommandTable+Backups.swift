@@ -1,55 +1,80 @@
 extension CommandTable {
     /// The flags that name a repository and open it. `RepositoryArguments` reads them.
     public static let repositoryFlags = [
-        CommandFlag(.repository, "PLACE", help: "a directory that all members share, or s3://BUCKET/PREFIX"),
-        CommandFlag(.passphraseFile, "FILE", help: "its one line encrypts the repository; - for stdin"),
-        CommandFlag(.s3Endpoint, "HOST", help: "HOST[:PORT] or an https:// URL"),
-        CommandFlag(.s3Region, "REGION", help: "us-east-1 when left out"),
-        CommandFlag(.s3UriStyle, "STYLE", help: "host or path; when left out, host for Amazon only"),
-        CommandFlag(.s3CaFile, "FILE", help: "certificates (PEM) to trust in place of the system's"),
-        CommandFlag(.s3KeyFile, "FILE", help: "key id and secret on two lines, or an AWS credentials file"),
-        CommandFlag(.option, "KEY=VALUE", help: "an option of pgBackRest; may be repeated", repeated: true),
-        CommandFlag(.optionFile, "FILE", help: "secret options, one on each line; - for stdin"),
+        CommandFlag(
+            .repository, "PLACE",
+            help: "the backup repository: a directory shared by all members, or s3://BUCKET/PREFIX"),
+        CommandFlag(
+            .passphraseFile, "FILE",
+            help: "a file with the repository's encryption passphrase on one line; - for stdin"),
+        CommandFlag(.s3Endpoint, "HOST", help: "the S3 server, as HOST[:PORT] or an https:// URL"),
+        CommandFlag(.s3Region, "REGION", help: "the S3 region (default: us-east-1)"),
+        CommandFlag(
+            .s3UriStyle, "STYLE",
+            help: "the S3 URI style, host or path (default: host for Amazon, otherwise path)"),
+        CommandFlag(
+            .s3CaFile, "FILE",
+            help: "CA certificates (PEM) to trust for S3, instead of the system's certificates"),
+        CommandFlag(
+            .s3KeyFile, "FILE",
+            help: "a file with the S3 key ID and secret on two lines, or an AWS credentials file"),
+        CommandFlag(
+            .option, "KEY=VALUE", help: "an additional pgBackRest option; may be repeated", repeated: true),
+        CommandFlag(
+            .optionFile, "FILE", help: "a file with secret pgBackRest options, one per line; - for stdin"),
     ]
 
     private static func from(_ usual: String) -> CommandFlag {
-        CommandFlag(.from, "first|second", help: "which repository; \(usual) when left out")
+        CommandFlag(.from, "first|second", help: "the repository to restore from (default: \(usual))")
     }
 
     static let backups: [CommandEntry] = [
         CommandEntry(
             id: .backupConfigure, summary: "Set up backups and WAL archiving for the cluster.",
             details: """
-                pgBackRest must be installed on every data member. Each of them tests the repository first: if
-                one fails, nothing is changed. The command returns when WAL has arrived in the repository.
-                A later call changes only what it names. Without flags it shows the settings.
+                pgBackRest must be installed on every data member. Each data member first tests the
+                repository, and nothing is changed if a test fails. The command returns once WAL has arrived
+                in the repository. If you run it again, it changes only the settings that you give. Without
+                flags, it shows the current settings.
 
-                With --repository s3://… and no --s3-key-file, the keys are taken from AWS_ACCESS_KEY_ID and
-                AWS_SECRET_ACCESS_KEY. Keep the passphrase outside the cluster too: nothing can be restored
-                without it.
-                Keys and options are for each repository that the same call names, and else for the first.
+                With --repository s3://… and no --s3-key-file, the S3 keys are taken from the environment
+                variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Keys and options apply to each
+                repository that you name in the same command. If you name no repository, they apply to the
+                first one.
+
+                Keep the passphrase outside the cluster too: nothing can be restored without it.
                 """,
             flags: repositoryFlags + [
-                CommandFlag(.secondRepository, "PLACE", help: "all backups and WAL also go there; or off"),
-                CommandFlag(.fullEvery, "DURATION", help: "between full backups, or off; at first 7d"),
                 CommandFlag(
-                    .diffEvery, "DURATION", help: "between differential backups, or off; at first 1d"),
-                CommandFlag(.verifyEvery, "DURATION", help: "between restore tests, or off; at first 7d"),
-                CommandFlag(.at, "HH:MM", help: "when daily and weekly backups begin, in UTC; at first any"),
-                CommandFlag(.keep, "DAYS", help: "how far back a restore can go; at first 14"),
+                    .secondRepository, "PLACE",
+                    help: "a second repository that also receives all backups and WAL, or off"),
                 CommandFlag(
-                    .archiveTimeout, "DURATION", help: "how long WAL may wait unarchived; at first 60s"),
-                CommandFlag(.off, help: "end backups and archiving; the repository stays as it is"),
-                CommandFlag(.dryRun, help: "test the repository, and only say what would be done"),
-                CommandFlag(.yes, help: "replace your own archive_command; go on without absent members"),
+                    .fullEvery, "DURATION", help: "the time between full backups, or off (initially 7d)"),
+                CommandFlag(
+                    .diffEvery, "DURATION",
+                    help: "the time between differential backups, or off (initially 1d)"),
+                CommandFlag(
+                    .verifyEvery, "DURATION", help: "the time between restore tests, or off (initially 7d)"),
+                CommandFlag(
+                    .at, "HH:MM", help: "when daily and weekly backups start, in UTC (initially any time)"),
+                CommandFlag(.keep, "DAYS", help: "how many days back a restore can go (initially 14)"),
+                CommandFlag(
+                    .archiveTimeout, "DURATION",
+                    help: "the longest time that WAL may stay unarchived (initially 60s)"),
+                CommandFlag(
+                    .off, help: "turn backups and WAL archiving off, and keep the repository's contents"),
+                CommandFlag(.dryRun, help: "test the repository and show what would be done"),
+                CommandFlag(
+                    .yes, help: "agree to replace your own archive_command, and to skip unreachable members"),
             ],
             place: .agent),
         CommandEntry(
-            id: .backupCreate, summary: "Take a backup now, and wait for it.",
+            id: .backupCreate, summary: "Take a backup now, and wait until it is complete.",
             details: """
-                The primary takes it, after a backup that is running. Writes go on. After a failover the new
-                primary takes it up again, and the command waits on. Ending the command does not end the
-                backup. The first backup in a repository is always a full one.
+                The backup is taken on the primary and does not block writes. If another backup is running,
+                the new one starts after it. After a failover, the new primary resumes the backup and the
+                command keeps waiting. Interrupting the command does not cancel the backup. The first backup
+                in a repository is always a full backup.
                 """,
             flags: [
                 CommandFlag(
@@ -60,51 +85,60 @@ extension CommandTable {
         CommandEntry(
             id: .backupList, summary: "List the backups, and the times that can be restored.",
             details: """
-                Reads the repository, and holds its WAL against the cluster's timeline history. It shows gaps
-                in the archive, the last restore test and the next backup. It needs no primary. Times are in
-                UTC; with --json they are seconds since 1970.
+                Reads the repository and compares the archived WAL with the cluster's timeline history. The
+                output also shows gaps in the WAL archive, the result of the last restore test, and when the
+                next backup is due. The command works even when there is no primary. Times are in UTC; with
+                --json they are seconds since 1970.
                 """,
             isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
-            id: .backupVerify, summary: "Test that the newest backup restores up to now.",
+            id: .backupVerify, summary: "Test that the newest backup can be restored up to the present.",
             details: """
-                The primary names its WAL position and archives it. A standby with room restores the newest
-                backup beside its data directory, replays to that position, and removes the files. The test
-                fails unless replay gets there. The cluster also makes this test by itself, on its schedule.
+                The primary reports its current WAL position and archives the WAL up to it. A standby with
+                enough free disk space then restores the newest backup next to its own data directory, replays
+                the WAL, and removes the restored files. The test fails if replay does not reach the primary's
+                position. The cluster also runs this test automatically, on the schedule that
+                `matriarch backup configure` sets.
 
-                The test goes on if the command is interrupted; `matriarch backup list` shows its result.
+                The test continues if you interrupt the command. `matriarch backup list` shows its result.
                 """,
             flags: [
-                CommandFlag(.node, "NODE", help: "the member that restores; a standby when left out"),
+                CommandFlag(.node, "NODE", help: "the member that runs the test (default: a standby)"),
                 from("the first"),
             ],
             place: .agent),
         CommandEntry(
-            id: .restore, summary: "Restore to a point in time, beside the cluster or as a new one.",
+            id: .restore, summary: "Restore to a point in time, as a separate copy or as a new cluster.",
             details: """
-                Starts a plain Postgres on 127.0.0.1, with the cluster's roles and passwords, and returns when
-                it takes sessions. The cluster goes on, and the copy never writes into its archive. The
-                primary first archives what is still needed. With --repository no agent is asked.
+                Restores a backup into a separate directory and starts a plain Postgres on it, listening on
+                127.0.0.1. This copy has the cluster's roles and passwords. The command returns when the copy
+                accepts connections. The cluster keeps running, and the copy never writes to the cluster's WAL
+                archive. Before the restore, the primary archives any WAL that the restore still needs. With
+                --repository, the command reads that repository directly and does not contact an agent.
 
-                TIME is like '2026-12-18 14:00', 2026-12-18T14:00:05+01:00 or '15 min ago'. Without a zone it
-                is in this machine's. `matriarch backup list` shows the times that can be restored.
+                Write TIME as '2026-12-18 14:00', 2026-12-18T14:00:05+01:00 or '15 min ago'. A time without a
+                time zone is in this machine's time zone. `matriarch backup list` shows the times that can be
+                restored.
 
-                With --new-cluster and --repository, an empty node whose agent is stopped gets the data for
-                the first member of a new cluster.
+                To restore as a new cluster, run the command with --new-cluster and --repository on an empty
+                node whose agent is stopped. That node becomes the first member of the new cluster.
                 """,
             flags: [
                 CommandFlag(.toTime, "TIME", help: "restore what was committed up to this time"),
                 CommandFlag(.toLsn, "LSN", help: "restore what was written before this WAL position"),
-                CommandFlag(.latest, help: "restore all that there is"),
+                CommandFlag(.latest, help: "restore up to the end of the archived WAL"),
                 CommandFlag(
                     .major, "N",
-                    help: "take PostgreSQL N where the target lies in two versions"),
-                CommandFlag(.binDirectory, "DIR", help: "the programs of the version that is restored"),
+                    help: "the PostgreSQL major version to restore, if the target exists in two versions"),
+                CommandFlag(
+                    .binDirectory, "DIR",
+                    help: "the directory with the Postgres programs of the version to restore"),
                 CommandFlag(.directory, "DIR", help: "a new or empty directory for the copy"),
                 CommandFlag(.port, "N", help: "the copy's port on 127.0.0.1"),
-                CommandFlag(.newCluster, help: "begin a new cluster on this node, instead of a copy"),
-                from("the one in better order"),
-                CommandFlag(.dryRun, help: "only say what would be restored"),
+                CommandFlag(
+                    .newCluster, help: "restore as the first member of a new cluster, instead of as a copy"),
+                from("the first, unless the second is healthier"),
+                CommandFlag(.dryRun, help: "only show what would be restored"),
                 neverAsked,
             ] + repositoryFlags,
             place: .agent),

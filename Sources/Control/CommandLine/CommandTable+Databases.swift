@@ -3,115 +3,147 @@ extension CommandTable {
         CommandEntry(
             id: .configShow, summary: "Show the cluster-wide settings.",
             details: """
-                Matriarch's own, then the Postgres settings made by `matriarch config set`, each with the
-                members whose value differs. Then the settings that `tuning` covers, as they are on this
-                member, each with its origin; --json leaves those out. For all others: `show all` in psql.
+                The output has three parts. The first lists Matriarch's own cluster-wide settings, and the
+                second lists the Postgres settings that were set with `matriarch config set`. Members that use
+                a different value are shown next to the setting. The third part lists the Postgres settings
+                that automatic tuning covers, with their values on this member and the origin of each value;
+                --json omits this part. To see all other Postgres settings, run `show all` in psql.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .configSet, summary: "Change settings of Matriarch or Postgres on all members.",
             details: """
-                Such as max_connections=300 work_mem=32MB lease_duration=2s. Every reachable member tests them
-                first: if one rejects a value, nothing is changed. A setting that needs a restart waits for
-                `matriarch restart`; a Postgres that does not start with a new value starts with the old one,
-                and says so.
+                Give one or more settings, for example max_connections=300 work_mem=32MB lease_duration=2s.
+                Every reachable member tests the values first. If any member rejects a value, nothing is
+                changed.
+
+                A setting that needs a restart stays pending until you run `matriarch restart`. If Postgres
+                fails to start with a new value, the agent starts it with the old value and reports the
+                problem.
                 """,
             operand: CommandOperand(.settings, "KEY=VALUE", isRepeated: true),
             flags: [noWait], place: .agent),
         CommandEntry(
             id: .configReset, summary: "Reset cluster-wide settings.",
             details: """
-                Postgres settings return to what each member's postgresql.conf says, and Matriarch's to their
-                defaults.
+                Removes values that were set for the whole cluster. A Postgres setting returns to the value in
+                each member's postgresql.conf. A Matriarch setting returns to its default.
                 """,
             operand: CommandOperand(.keys, "KEY", isRepeated: true),
             flags: [noWait], place: .agent),
         CommandEntry(
-            id: .configApply, summary: "Make the cluster-wide settings those of a file.",
+            id: .configApply, summary: "Replace the cluster-wide settings with the settings in a file.",
             details: """
-                FILE has the syntax of postgresql.conf, without includes, and at most 1 MB; - is standard
-                input. What it leaves out is reset. The members test the difference as for `config set`, and
-                all of it is changed or nothing. With --json, "changed" says whether there was a difference.
+                FILE uses the syntax of postgresql.conf, without include directives, and may be up to 1 MB in
+                size. Give - to read standard input. Cluster-wide settings that are not in the file are reset.
+
+                The members test the changes first, as for `config set`, and either all changes are applied or
+                none. With --json, the field "changed" tells whether any setting changed.
                 """,
             operand: CommandOperand(.file), flags: [dryRun], place: .agent),
         CommandEntry(
             id: .configExport, summary: "Print the cluster-wide settings as a file for `config apply`.",
-            details: "Values may be secrets, so only root and the agent's user may run it.", place: .agent),
+            details: """
+                You can edit the output and give it to `matriarch config apply`. The values may contain
+                secrets, so the command is restricted to root and the agent's user.
+                """, place: .agent),
     ]
 
     private static let name = CommandOperand(.name)
     private static let app = CommandOperand(.app)
-    private static let superuser = CommandFlag(.superuser, help: "may do anything in any database")
+    private static let superuser = CommandFlag(
+        .superuser, help: "make the user a superuser, who may do anything in any database")
     /// Of `url` and `attach`.
     static let urlFormat = CommandFlag(
-        .format, "FORMAT", help: "libpq (all members; the default), single (one host) or jdbc")
+        .format, "FORMAT", help: "the URL format: libpq (all members; the default), single (one host) or jdbc"
+    )
     static let urlHost = CommandFlag(
-        .host, "NAME", help: "name only this host: a DNS name, a virtual IP or a load balancer")
+        .host, "NAME", help: "put only this host in the URL: a DNS name, a virtual IP or a load balancer")
 
     static let accounts: [CommandEntry] = [
         CommandEntry(
             id: .userList, summary: "List the roles that can log in.",
-            details: "With the databases that each of them may connect to."),
+            details: """
+                Also shows the databases that each role may connect to.
+                """),
         CommandEntry(
             id: .userCreate, summary: "Create a role that can log in.",
             details: """
-                Generates and prints a password, unless --password-file gives one. For a database, see
-                `matriarch database create` and `matriarch attach`.
+                Generates a password and prints it, unless you supply one with --password-file. The command
+                creates no database. To create one, use `matriarch database create`, or use `matriarch attach`
+                to create a user and a database together.
                 """,
             operand: name,
             flags: [
                 superuser,
                 CommandFlag(
-                    .passwordFile, "FILE", help: "its first line is the password; - for standard input"),
+                    .passwordFile, "FILE", help: "a file whose first line is the password; - for stdin"),
             ]),
         CommandEntry(
             id: .userDrop, summary: "Drop a user and revoke its privileges.",
             details: """
-                Ends the user's sessions. Refused while the user owns objects (the error names their
-                databases), and for the roles that the cluster needs.
+                Terminates the user's sessions and drops the role. The command is refused if the user still
+                owns objects; the error message lists the databases that contain them. It is also refused for
+                the roles that the cluster itself needs.
                 """,
             operand: name),
         CommandEntry(
             id: .databaseList, summary: "List the databases, with their owners and sizes.",
-            details: "Without templates. USERS are the roles that may connect."),
+            details: """
+                Template databases are not listed. The column USERS shows the roles that may connect.
+                """),
         CommandEntry(
             id: .databaseCreate, summary: "Create a database.",
-            details: "It is created on the primary and replicated to the standbys.", operand: name,
-            flags: [CommandFlag(.owner, "ROLE", help: "its owner; operator_role when left out")]),
+            details: """
+                The database is created on the primary and replicated to the standbys.
+                """, operand: name,
+            flags: [
+                CommandFlag(
+                    .owner, "ROLE", help: "the owner of the database (default: the setting operator_role)")
+            ]),
         CommandEntry(
             id: .databaseDrop, summary: "Drop a database and all its data.",
-            details: "On a terminal it asks first. Refused while sessions are connected to it.",
+            details: """
+                The command asks for confirmation when it runs on a terminal. It is refused while sessions are
+                connected to the database, unless you give --force.
+                """,
             operand: name,
             flags: [
-                CommandFlag(.force, help: "end the sessions that are connected to it"),
+                CommandFlag(.force, help: "terminate the sessions that are connected to the database"),
                 CommandFlag(.yes, help: "do not ask for confirmation"),
             ]),
         CommandEntry(
             id: .attach, summary: "Create a user and a database for an application.",
             details: """
-                Both are named after APP, in lower case and with _ for -. Prints DATABASE_URL with a new
-                password and all members; with --format single, or where no agent runs, only this node.
-                An application that was detached gets its database and objects back. Other roles
-                can't connect to that database.
+                The user and the database are both named after APP, in lower case and with each - replaced by
+                _. Other roles cannot connect to the database. If APP was detached earlier, it gets its
+                database and objects back.
+
+                The command prints a DATABASE_URL that contains a new password and lists all members. With
+                --format single, or if no agent runs on this node, the URL lists only this node.
                 """,
             operand: app, flags: [superuser, urlFormat, urlHost]),
         CommandEntry(
-            id: .detach, summary: "Lock an application out, and keep its data.",
+            id: .detach, summary: "Revoke an application's access, and keep its data.",
             details: """
-                Ends the application's sessions and drops its user. The user's objects belong to the role
-                NAME_detached until `matriarch attach` is given the same APP.
+                Terminates the application's sessions and drops its user. The user's objects are transferred
+                to the role NAME_detached, where NAME is the name of the user. To give them back to the
+                application, run `matriarch attach` with the same APP.
                 """,
             operand: app),
     ]
 
     static let sessions = [
         CommandEntry(
-            id: .sessions, summary: "List the primary's sessions with their true addresses.",
+            id: .sessions, summary: "List the primary's sessions with the clients' real addresses.",
             details: """
-                Postgres sees a proxy's address. This shows the client's, and the node that it came through.
-                A session at postgres_port comes through `(direct)`, and one on Postgres' own socket through
-                `(socket)`. `(unknown)` means that a proxy did not answer, or has lost its client. The agents'
-                sessions and replication are left out. Needs root or the agent's user.
+                For a session that comes through a proxy, Postgres sees only the proxy's address. This command
+                shows the client's own address, and the node through which the client connected.
+
+                In place of a node, `(direct)` means that the client connected to postgres_port, and
+                `(socket)` means that it used Postgres' own Unix socket. `(unknown)` means that a proxy did
+                not answer, or that the client is no longer connected to the proxy. The agents' own sessions
+                and replication connections are not listed.
                 """,
             place: .agent)
     ]
@@ -125,7 +157,8 @@ extension CommandEntry {
     ) {
         self.init(
             id: id, summary: summary,
-            details: details + "\nNeeds root, the agent's user, or a superuser's PGUSER and PGPASSWORD.",
+            details: details
+                + "\nRun it as root or the agent's user, or set PGUSER and PGPASSWORD for a superuser.",
             operand: operand, flags: flags, place: .program)
     }
 }

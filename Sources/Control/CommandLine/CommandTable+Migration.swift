@@ -3,89 +3,116 @@ extension CommandTable {
         CommandEntry(
             id: .clusterPromote, summary: "Make a standby cluster writable.",
             details: """
-                The cluster stops following its source, and promotes a member. First demote the source, or
-                shut it down cleanly: the command refuses unless the WAL here ends with that shutdown, the
-                leader has watched the source since, and no host of the source may still take writes. It
-                prints the time of that shutdown. --force says what is lost, and asks. It also undoes a
-                demotion whose source was not promoted.
+                A standby cluster replicates from a primary at another site, called its source. This command
+                stops that replication and promotes one member to primary.
+
+                Before you run it, demote the source or shut it down cleanly. The command is refused unless
+                the WAL that this cluster has received ends with that shutdown, this cluster's leader has
+                monitored the source ever since, and no host of the source may still accept writes. The
+                command prints the time of the shutdown. With --force, it shows what will be lost and asks for
+                confirmation.
+
+                You can also use this command to undo `matriarch cluster demote`, if the other site has not
+                been promoted.
                 """,
             flags: [
-                dryRun, CommandFlag(.force, help: "promote though the source runs, or commits may be lost"),
+                dryRun,
+                CommandFlag(
+                    .force, help: "promote even if the source is still running or commits may be lost"),
                 unasked,
             ], place: .leader),
         CommandEntry(
             id: .clusterDemote, summary: "Stop writes, and become a standby cluster of another site.",
             details: """
-                The leader logs in at the source, which must be a standby of this cluster that has caught up,
-                or must have been promoted. The primary then shuts down, and none opens here again, also after
-                a reboot. Run `matriarch cluster promote` at the source next. This cluster then follows it,
-                with its own data, access rules and settings. Writes that the source lacks are given up, and
-                up to 1 GB of their WAL is kept. At a terminal the command asks after any warning. In a
-                cluster that is demoted already, it changes the login.
+                Makes this cluster replicate from another site, called its source. The leader first logs in to
+                the source, which must either be a standby of this cluster that has caught up, or have been
+                promoted already. The primary then shuts down, and no member of this cluster becomes primary
+                again, even after a reboot. If there are warnings, the command asks for confirmation when it
+                runs on a terminal.
+
+                Next, run `matriarch cluster promote` at the source. This cluster then follows the source, and
+                keeps its own data directories, access rules and settings. Writes that the source never
+                received are discarded; up to 1 GB of their WAL is saved.
+
+                If the cluster is already demoted, the command only changes how it logs in to the source.
                 """,
             flags: [
-                CommandFlag(.source, "CONNINFO", help: "all hosts of the other site, as in standby_source"),
-                CommandFlag(.passwordFile, "FILE", help: "its one line is the password there; - for stdin"),
-                dryRun, CommandFlag(.yes, help: "do not ask at a terminal"),
+                CommandFlag(
+                    .source, "CONNINFO",
+                    help: "a connection string with all hosts of the other site, as in standby_source"),
+                CommandFlag(
+                    .passwordFile, "FILE",
+                    help: "a file with the password for the other site on one line; - for stdin"),
+                dryRun, CommandFlag(.yes, help: "do not ask for confirmation"),
             ], place: .leader),
         CommandEntry(
             id: .adopt, summary: "Take over the data directory of a primary or a standby.",
             details: """
-                On a node that has never been a member, before matriarchd starts for the first time. A
-                primary's node bootstraps the cluster, with bootstrap_expect = 1. A standby's node joins it,
-                without that setting, and follows or is rewound. DIRECTORY is moved to data_directory, unless
-                it is that already: nothing is copied.
+                Puts an existing Postgres data directory under Matriarch's control. Run the command on a node
+                that has never been a member, before matriarchd starts for the first time. DIRECTORY is moved
+                to the path in the setting data_directory, unless it is already there. Nothing is copied.
 
-                Settings are kept with all that they include, and the primary's pg_hba.conf and pg_ident.conf
-                become the cluster's access rules. Nothing in the databases is changed but for the roles that
-                matriarchd needs. All checks come before the first change. A running Postgres is asked as a
-                superuser; set PGUSER and PGPASSWORD if that takes a password.
+                On the primary's node, set bootstrap_expect = 1, so that this node creates the cluster. On a
+                standby's node, leave bootstrap_expect unset. The standby then joins the cluster and follows
+                the primary, after a rewind if necessary.
 
-                DIRECTORY may also be a crash-consistent copy of any member's data, such as a snapshot of its
-                volume. Its WAL is replayed, and it gets a new system identifier. It loses all that leads to
-                its origin: archive settings, replication slots and the state directory. Logical
-                subscriptions are disabled. The new cluster needs a secret and peers of its own.
+                The Postgres settings are kept, including those in included files. The primary's pg_hba.conf
+                and pg_ident.conf become the cluster's access rules. The only change in the databases concerns
+                the roles that matriarchd needs. All checks run before anything is changed. If Postgres is
+                running, the command connects to it as a superuser; set PGUSER and PGPASSWORD if that login
+                needs a password.
+
+                DIRECTORY may also be a crash-consistent copy of any member's data, such as a volume snapshot.
+                In that case the command replays the copy's WAL and gives it a new system identifier. It
+                removes everything that connects the copy to the original cluster: archive settings,
+                replication slots and the state directory. It also disables logical subscriptions. Give the
+                new cluster its own secret and its own peers.
                 """,
             operand: CommandOperand(.directory),
             flags: [
-                CommandFlag(.check, help: "change nothing, and list what would differ; Postgres may run"),
+                CommandFlag(.check, help: "only list what would change; Postgres may be running"),
                 CommandFlag(.dryRun, help: "the same as --check"),
                 CommandFlag(.stop, help: "stop Postgres first, once all checks have passed"),
             ], place: .program,
             exits: [.done, .refused, .notPermitted]),
         CommandEntry(
-            id: .importPatroni, summary: "Print a matriarch.conf for a patroni.yml.",
+            id: .importPatroni, summary: "Convert a patroni.yml and print the resulting matriarch.conf.",
             details: """
-                Each key of FILE becomes a setting, or is named in a comment. Passwords are never printed,
-                and nothing is changed. FILE may be a directory of such files, as for Patroni, or the output
-                of patronictl show-config. A file has at most 1 MB. PATRONI_ variables are not read.
+                Each key in FILE is either converted to a setting or mentioned in a comment. The command
+                changes nothing and never prints passwords. FILE may also be a directory of YAML files, as in
+                Patroni, or the output of patronictl show-config. Each file may be up to 1 MB in size.
+                PATRONI_ environment variables are not read.
 
-                Run it on each member, as root or postgres: the cluster's live settings are read from
-                patroni.dynamic.json in the data directory. Without that file, bootstrap.dcs is used.
+                Run the command on each member, as root or postgres, because it reads the cluster's current
+                settings from patroni.dynamic.json in the data directory. If that file is missing, it uses the
+                bootstrap.dcs section of FILE.
                 """,
             operand: CommandOperand(.file),
-            flags: [CommandFlag(.dynamic, "FILE", help: "the output of patronictl show-config")],
+            flags: [CommandFlag(.dynamic, "FILE", help: "a file with the output of patronictl show-config")],
             isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
-            id: .importRepmgr, summary: "Print a matriarch.conf for a repmgr.conf.",
+            id: .importRepmgr, summary: "Convert a repmgr.conf and print the resulting matriarch.conf.",
             details: """
-                Each key of FILE, and of the files that it includes, becomes a setting or is named in a
-                comment. Passwords are never printed, and nothing is changed. A file has at most 1 MB.
+                Each key in FILE, and in the files that FILE includes, is either converted to a setting or
+                mentioned in a comment. The command changes nothing and never prints passwords. Each file may
+                be up to 1 MB in size.
 
-                Run it on each member, as root or postgres: synchronous_standby_names and primary_conninfo
-                are read from Postgres' own files.
+                Run the command on each member, as root or postgres, because it reads
+                synchronous_standby_names and primary_conninfo from Postgres' own configuration files.
                 """,
             operand: CommandOperand(.file), isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
-            id: .release, summary: "Leave a plain Postgres that runs without Matriarch.",
+            id: .release, summary: "Convert the cluster to plain Postgres that runs without Matriarch.",
             details: """
-                Ends the whole cluster. Postgres and matriarchd stop on every member. The primary stays the
-                primary, the others become its standbys, and settings and access rules go into the usual
-                files of each data directory. The command waits until this node is plain, and prints how to
-                start Postgres. Nothing fails over from then on; `matriarch adopt` is the way back.
+                Dissolves the whole cluster, and stops Postgres and matriarchd on every member. The primary
+                remains the primary, and the other members are configured as its standbys. Settings and access
+                rules are written to the usual configuration files in each data directory. The command waits
+                until this node is converted, and prints how to start Postgres. There is no automatic failover
+                afterwards. To return to Matriarch, use `matriarch adopt`.
 
-                Where matriarchd does not run, it releases this node alone. A standby stays a standby. The
-                last primary is released only if no other member's agent answers.
+                If matriarchd is not running on this node, the command converts only this node. A standby
+                remains a standby. The node that was last the primary is converted only if no other member's
+                agent answers.
                 """,
             flags: [dryRun, unasked], place: .leader),
     ]
@@ -94,48 +121,56 @@ extension CommandTable {
         CommandEntry(
             id: .upgrade, summary: "Upgrade the cluster to another major version of PostgreSQL.",
             details: """
-                While clients write, each member checks the new version's programs, extensions and settings,
-                and the primary rehearses pg_upgrade --link on a copy of the schema. An obstacle ends the
-                command with 1. Then clients are held, the primary runs pg_upgrade --link, and the standbys
-                link their own files. If anything fails before that is done, the old version goes on.
+                The upgrade begins with checks, during which clients can still write. Each member checks the
+                new version's programs, extensions and settings, and the primary tries pg_upgrade --link on a
+                copy of the schema. If a check finds a blocking problem, the command exits with 1.
 
-                A standby cluster clones its source again, once that has been upgraded.
+                The command then asks for confirmation and pauses the clients. The primary runs pg_upgrade
+                --link, and each standby upgrades by hard-linking its own data files. If anything fails before
+                these steps are complete, the cluster continues on the old version. Once you have confirmed,
+                interrupting the command does not stop the upgrade; use `matriarch upgrade cancel` for that.
 
-                One standby keeps the old data until `matriarch upgrade finish`, if the cluster has two that
-                could take over. The command asks before it holds clients. Ending it after that does not
-                end the upgrade; `matriarch upgrade cancel` does.
+                If the cluster has two standbys that could be promoted, one standby keeps the old version's
+                data, so that you can roll back, until you run `matriarch upgrade finish`.
+
+                In a standby cluster, run the command after the source has been upgraded. The standby cluster
+                then clones its source again.
                 """,
             flags: [
                 CommandFlag(.to, "MAJOR", help: "the new major version, such as 18"),
                 CommandFlag(
                     .binDirectory, "DIR",
-                    help: "its programs on every member; beside the present ones when left out"),
-                CommandFlag(.dryRun, help: "check and rehearse, and change nothing"),
+                    help: "the new version's programs on every member (default: next to the current ones)"),
+                CommandFlag(.dryRun, help: "run the checks and the trial upgrade, and change nothing"),
                 unasked,
             ],
             place: .agent),
         CommandEntry(
-            id: .upgradeCancel, summary: "Abandon a major upgrade that is under way.",
+            id: .upgradeCancel, summary: "Cancel a major upgrade that is in progress.",
             details: """
-                Ends pg_upgrade, and returns when the old version takes writes again. No write is lost. Once
-                the new version is the cluster's, the command is refused.
+                Stops pg_upgrade, and returns when the old version accepts writes again. No writes are lost.
+                The command is refused once the cluster has switched to the new version; see
+                `matriarch upgrade rollback` for that case.
                 """,
             place: .leader),
         CommandEntry(
-            id: .upgradeFinish, summary: "End a major upgrade, and give up the way back.",
+            id: .upgradeFinish,
+            summary: "Finish a major upgrade. A rollback is no longer possible afterwards.",
             details: """
-                The standby that kept the old data changes to the new version and follows the primary. All
-                members remove what is left of the old data. Clients notice nothing.
+                The standby that kept the old version's data for a rollback switches to the new version and
+                follows the primary. All members delete what is left of the old version's data. Clients are
+                not affected.
                 """,
-            flags: [dryRun, CommandFlag(.yes, help: "do not ask at a terminal")], place: .leader),
+            flags: [dryRun, CommandFlag(.yes, help: "do not ask for confirmation")], place: .leader),
         CommandEntry(
-            id: .upgradeRollback, summary: "Go back to the version before an unfinished upgrade.",
+            id: .upgradeRollback, summary: "Roll back a major upgrade that has not been finished.",
             details: """
-                Every write since the upgrade is lost. The standby that kept the old data becomes the primary,
-                and the other members are cloned from it.
+                Returns the cluster to the old version of PostgreSQL. Every write since the upgrade is lost.
+                The standby that kept the old version's data becomes the primary, and the other members are
+                cloned from it. A rollback is possible only before `matriarch upgrade finish`.
                 """,
             flags: [
-                CommandFlag(.dryRun, help: "only say what would be lost"),
+                CommandFlag(.dryRun, help: "only show what would be lost"),
                 unasked,
             ],
             place: .leader),

@@ -1,52 +1,66 @@
 internal import Supervision
 
 extension CommandTable {
-    private static let changeFlags = [dryRun, CommandFlag(.yes, help: "do not ask on a terminal"), noWait]
+    private static let changeFlags = [dryRun, CommandFlag(.yes, help: "do not ask for confirmation"), noWait]
 
     static let access = [
         CommandEntry(
             id: .accessSet, summary: "Replace the cluster's pg_hba.conf rules.",
             details: """
-                FILE is a pg_hba.conf, or - for standard input. The agents' own lines stand before it, and
-                what no line allows is refused. An address is the client's, through whichever node and port it
-                comes. Every reachable member's Postgres tests the rules first: if one rejects them, nothing
-                is changed. Open sessions go on.
+                FILE is in pg_hba.conf format; give - to read standard input. Matriarch puts the rules that
+                the agents need before your rules. A connection that no rule allows is refused. Addresses in
+                the rules match the client's real address, whichever node and port the client connects
+                through.
 
-                Includes are read now, and become part of the rules. Rules and maps together may take
-                \(AccessPolicy.mostBytes >> 10) kB, with their comments.
+                Postgres on every reachable member tests the rules first. If any member rejects them, nothing
+                is changed. Open sessions are not affected.
+
+                Included files are read once, when you run the command, and become part of the rules. The
+                rules and the user name maps together may be up to \(AccessPolicy.mostBytes >> 10) kB in size,
+                including comments.
                 """,
             operand: CommandOperand(.file),
-            flags: [CommandFlag(.ident, "FILE", help: "a pg_ident.conf; the maps stay when left out")]
+            flags: [
+                CommandFlag(
+                    .ident, "FILE",
+                    help: "a pg_ident.conf with user name maps (default: keep the current maps)")
+            ]
                 + changeFlags,
             place: .agent),
         CommandEntry(
             id: .accessShow, summary: "Print the cluster's pg_hba.conf rules.",
             details: """
-                The output can be edited and given to `matriarch access set`. Only root and the agent's user
-                see secrets and comments.
+                You can edit the output and give it to `matriarch access set`. Secrets and comments in the
+                rules are shown only to root and the agent's user.
                 """,
             flags: [
-                CommandFlag(.effective, help: "print the file that this node's Postgres reads"),
+                CommandFlag(.effective, help: "print the complete file that Postgres reads on this node"),
                 CommandFlag(.maps, help: "print pg_ident.conf instead"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
-            id: .accessCheck, summary: "Say which rule decides on a login.",
+            id: .accessCheck, summary: "Show which pg_hba.conf rule applies to a login.",
             details: """
-                Exits with 0 if the client may try to log in, and with 1 if it is refused. It tries no
-                password. Line numbers are those of `matriarch access show`.
+                Exits with 0 if the rules allow the client to attempt the login, and with 1 if they refuse it.
+                The command does not test a password. Line numbers refer to the output of
+                `matriarch access show`.
                 """,
             flags: [
                 CommandFlag(.user, "ROLE", help: "the role that logs in"),
-                CommandFlag(.database, "NAME", help: "its database; replication for physical replication"),
-                CommandFlag(.address, "ADDRESS", help: "the client's IP address; local for Postgres' socket"),
-                CommandFlag(.tls, help: "the client uses TLS"),
+                CommandFlag(
+                    .database, "NAME",
+                    help: "the database to connect to; give replication for physical replication"),
+                CommandFlag(
+                    .address, "ADDRESS", help: "the client's IP address; give local for Postgres' Unix socket"
+                ),
+                CommandFlag(.tls, help: "assume that the client uses TLS"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
         CommandEntry(
             id: .accessReset, summary: "Remove the cluster's pg_hba.conf rules.",
             details: """
-                Every role with a password may then log in from anywhere. The user name maps are removed too.
+                Afterwards, every role that has a password may log in from any address. The user name maps
+                (pg_ident.conf) are removed too.
                 """,
             flags: changeFlags, place: .agent),
     ]
@@ -54,10 +68,12 @@ extension CommandTable {
     static let certificates = [
         CommandEntry(
             id: .certificateAuthority,
-            summary: "Print the certificate of the agents' authority, for clients' sslrootcert.",
+            summary: "Print the cluster's CA certificate, which clients use as sslrootcert.",
             details: """
-                With it sslmode=verify-full works through every node. It is the same on all nodes, and \
-                changes only with `matriarch secret rotate`. It is refused while tls is off.
+                Prints the certificate of the certificate authority (CA) that is built into the agents. With
+                it, clients can use sslmode=verify-full through every node. The certificate is the same on all
+                nodes, and changes only when you run `matriarch secret rotate`. The command is refused while
+                the setting tls is off.
                 """,
             isReadOnly: true, place: .agent, exits: retryExits)
     ]
@@ -68,23 +84,27 @@ extension CommandTable {
         CommandEntry(
             id: .secretRotate, summary: "Replace the cluster secret on the running cluster.",
             details: """
-                The agents' certificate authority is replaced too. Writes and sessions go on. Each agent
-                writes the new secret to its cluster_secret_file. A member that is away catches up when it
-                returns; until then, or until `matriarch member remove`, the former secret is accepted in its
-                name.
+                Also replaces the agents' built-in certificate authority. Writes and open sessions are not
+                interrupted. Each agent writes the new secret to its cluster_secret_file.
+
+                A member that is unreachable gets the new secret when it returns. Until then, the cluster
+                still accepts the old secret from a node with that member's name. If the member will not
+                return, remove it with `matriarch member remove`.
                 """,
             flags: rotationFlags, place: .leader),
         CommandEntry(
-            id: .passwordRotate, summary: "Replace the operator's or the replication password.",
+            id: .passwordRotate, summary: "Change the password of the operator role or the replication role.",
             details: """
-                ROLE is operator or replication. Writes, sessions and replication go on. The password is
-                random unless a file gives it, and is never printed: each member keeps it in state_directory.
+                ROLE is the word operator or replication. Writes, open sessions and replication are not
+                interrupted. The new password is random, unless you supply one with --password-file. It is
+                never printed; each member stores it in its state_directory.
                 """,
             operand: CommandOperand(.role),
             flags: [
                 CommandFlag(
                     .passwordFile, "FILE",
-                    help: "its one line is the password, at most \(PasswordText.mostBytes) bytes; - for stdin"
+                    help: "a file with the new password on one line, "
+                        + "at most \(PasswordText.mostBytes) bytes; - for stdin"
                 )
             ] + rotationFlags, place: .leader),
     ]

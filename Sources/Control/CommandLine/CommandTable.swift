@@ -83,8 +83,8 @@ public enum CommandTable {
     /// Taken by every command.
     public static let commonFlags = [
         CommandFlag(
-            .config, "FILE", help: "settings file; \(ConfigurationSources.standardPath) when left out"),
-        CommandFlag(.json, help: "print JSON, also for a refusal or a failure"),
+            .config, "FILE", help: "the configuration file (default: \(ConfigurationSources.standardPath))"),
+        CommandFlag(.json, help: "print the result as JSON, including errors"),
         CommandFlag(.help, help: "print this help"),
     ]
 
@@ -98,102 +98,119 @@ public enum CommandTable {
 
     static let queryExits: [ExitCode] = [.done, .refused, .unreachable, .notPermitted]
     static let retryExits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain]
-    static let noWait = CommandFlag(.noWait, help: "return once it has begun")
-    static let dryRun = CommandFlag(.dryRun, help: "only say what would be done")
-    static let unasked = CommandFlag(.yes, help: "do not ask")
-    static let neverAsked = CommandFlag(.yes, help: "accepted for scripts; nothing is asked")
-    private static let yes = CommandFlag(.yes, help: "agree to the loss without being asked, for scripts")
-    private static let consent = CommandFlag(.yes, help: "do not ask before automatic failover ends")
+    static let noWait = CommandFlag(.noWait, help: "return as soon as the operation has started")
+    static let dryRun = CommandFlag(.dryRun, help: "show what would be done, and change nothing")
+    static let unasked = CommandFlag(.yes, help: "do not ask for confirmation")
+    static let neverAsked = CommandFlag(
+        .yes, help: "has no effect, because this command never asks for confirmation")
+    private static let yes = CommandFlag(.yes, help: "accept the data loss without a confirmation prompt")
+    private static let consent = CommandFlag(
+        .yes, help: "do not ask for confirmation, even if automatic failover becomes impossible")
     private static let at = CommandFlag(
-        .at, "TIME", help: "not now but then: '2026-12-18 02:00', '02:00' or 'in 2h'")
+        .at, "TIME", help: "schedule for a later time: '2026-12-18 02:00', '02:00' or 'in 2h'")
     private static let target = CommandFlag(
-        .to, "NODE", help: "the member to promote; the best one when left out")
+        .to, "NODE", help: "the member to promote (default: the best candidate)")
 
     private static let cluster = [
         CommandEntry(
             id: .status, summary: "Show the cluster and its members.",
             details: """
-                The primary, its lease and the synchronous standbys, then one line per member. With NODE only
-                that member, in full.
+                Shows the primary, its lease and the synchronous standbys, followed by one line for each
+                member. With NODE, shows only that member, in full detail.
 
-                For --check the cluster is whole when every member is reachable, in state started, does its
-                work and is ready. Each member tries its readiness anew for that: see `matriarch checks`. Lag,
-                a pause, the number of voters, the vm check and unreachable proxy members do not count.
+                With --check, the cluster counts as healthy when every member is reachable, is in the state
+                `started`, is working in its role, and passes its readiness checks. The members run those
+                checks again for this command; `matriarch checks` lists them. --check ignores replication lag,
+                a pause, the number of voters, the machine check (vm) and unreachable proxy members.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
-                CommandFlag(.watch, help: "show it again each second, until interrupted"),
+                CommandFlag(.watch, help: "refresh the output every second, until interrupted"),
                 CommandFlag(.wide, help: "add each member's address, LSN and synchronous state"),
-                CommandFlag(.check, help: "exit with 1 unless the cluster is writable and whole"),
+                CommandFlag(.check, help: "exit with 1 unless the cluster is writable and healthy"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .alarms, summary: "Say what is wrong now, with cause and remedy.",
-            details: "Exits with 1 if there is an alarm. `matriarch status` has the warnings too.",
+            id: .alarms, summary: "List the current alarms, each with its cause and remedy.",
+            details: """
+                An alarm is a problem that needs an operator. The command exits with 1 if there is an alarm.
+                To see warnings as well, run `matriarch status`.
+                """,
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .checks, aliases: ["checks list"], summary: "List every check of every member.",
+            id: .checks, aliases: ["checks list"],
+            summary: "List the health checks of all members, with their results.",
             details: """
-                Each check with its result and its age: those of Postgres (pg), of the machine (vm) and of the
-                role, and what the member has tried to prove that it is ready. With NODE only that member.
-                Exits with 1 if a check fails.
+                Shows the result of each check and how long ago it ran. There are checks of Postgres (pg), of
+                the machine (vm) and of the member's role. There are also readiness checks, which test whether
+                the member has what it would need as primary and as standby. With NODE, shows only that
+                member. The command exits with 1 if a check fails.
                 """,
             operand: CommandOperand(.node, required: false),
-            flags: [CommandFlag(.now, help: "have the members try their readiness again first")],
+            flags: [CommandFlag(.now, help: "run the readiness checks again before listing them")],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .explain, summary: "Say why the primary is the primary, and which standby could be promoted.",
+            id: .explain, summary: "Explain how the primary was chosen, and which standby could be promoted.",
             details: """
-                What blocks writes and what to do about it, for each member every reason why it could or could
-                not be promoted now, and what the loss of a machine would do. With NODE only that member, in
-                full.
+                Shows what blocks writes, if anything does, and what to do about it. For each member, lists
+                the reasons why it could or could not be promoted now. Also shows what would happen if a
+                machine were lost. With NODE, shows only that member, in full detail.
                 """,
             operand: CommandOperand(.node, required: false), isReadOnly: true, place: .agent,
             exits: queryExits),
         CommandEntry(
             id: .failover, aliases: ["switchover"], summary: "Make another member the primary.",
             details: """
-                A switchover while the primary is healthy. Without a primary it waits for the automatic
-                failover, and says what that is waiting for. Prints the steps as they happen. Only healthy
-                members of the primary region are considered.
+                If the primary is healthy, the command performs a switchover: a planned change of the primary.
+                If there is no primary, the command waits for the automatic failover and reports what the
+                failover is waiting for. It prints each step as it happens. Only a healthy member of the
+                primary region can become the primary.
 
-                Where no standby is promoted because acknowledged commits could be lost, --force promotes one
-                all the same. It says first what is lost, and asks. A majority of the voters must still be
-                reachable: see `matriarch quorum force`.
+                Matriarch does not promote a standby automatically if acknowledged commits could be lost. Use
+                --force to promote a standby anyway. The command then shows what will be lost and asks for
+                confirmation. Even with --force, a majority of the voters must be reachable. If the majority
+                is permanently lost, see `matriarch quorum force`.
                 """,
             flags: [
                 target,
-                CommandFlag(.region, "REGION", help: "as `matriarch region move REGION`"),
+                CommandFlag(.region, "REGION", help: "the same as `matriarch region move REGION`"),
                 at,
                 CommandFlag(
-                    .abort, help: "cancel a switchover that has not stopped the primary yet, or is scheduled"
+                    .abort, help: "cancel a scheduled switchover, or one that has not yet stopped the primary"
                 ),
-                dryRun, CommandFlag(.force, help: "promote a standby though commits may be lost"), yes,
+                dryRun, CommandFlag(.force, help: "promote a standby even if commits may be lost"), yes,
                 noWait,
             ],
             place: .leader),
         CommandEntry(
             id: .quorumForce, summary: "Recover from the permanent loss of a majority of the voters.",
             details: """
-                Run it on a surviving member. The members that it can reach become the cluster, and the one
-                with the most WAL is promoted; it says first what is lost, and asks. Never use it in a network
-                partition: that is a split brain, and what the other side writes until it learns of it is set
-                aside. A node that comes back joins as a new member.
+                Run this command on a surviving member. The members that it can reach become the whole
+                cluster, and the one with the most WAL is promoted. The command first shows what will be lost
+                and asks for confirmation. If a lost node comes back later, it joins as a new member.
+
+                Never use this command during a network partition, when the other members may still be
+                running. That causes a split brain, with two primaries. Whatever the other side writes until
+                it learns of the new primary is set aside, and is missing from the cluster's data.
                 """,
             flags: [
-                CommandFlag(.region, "REGION", help: "the new primary region; the present one when left out"),
+                CommandFlag(.region, "REGION", help: "the new primary region (default: the current one)"),
                 CommandFlag(
-                    .without, "NODES", help: "only if exactly these, such as pg1,pg2, are unreachable"),
+                    .without, "NODES",
+                    help: "proceed only if exactly these members are unreachable, for example pg1,pg2"),
                 dryRun, yes, noWait,
             ],
             place: .agent),
         CommandEntry(
             id: .regionMove, summary: "Move the primary and the voters to another region.",
             details: """
-                The synchronous standbys move first, then the voters, then the primary: one switchover, with
-                nothing lost. The members of the former region go on as standbys. If a process fails on the
-                way, the cluster finishes or aborts the move by itself; the same command, given again, goes on
-                watching. Until the primary stops, `matriarch failover --abort` cancels the move.
+                Makes REGION the primary region, without data loss. The command first moves the synchronous
+                standbys to REGION, then the voters, and finally the primary, with one switchover. The members
+                of the former primary region continue as standbys.
+
+                If a process fails during the move, the cluster finishes or aborts the move by itself. Run the
+                same command again to continue watching its progress. You can cancel the move with
+                `matriarch failover --abort` as long as the old primary has not been stopped.
                 """,
             operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
     ]
@@ -201,30 +218,39 @@ public enum CommandTable {
     private static let membership = [
         CommandEntry(
             id: .memberList, summary: "List the members.",
-            details: "Name, address, region, kind, vote and tags of each member.",
+            details: """
+                Shows each member's name, address, region, kind (data, witness or proxy) and tags, and whether
+                it is a voter.
+                """,
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .memberRemove, summary: "Remove a member from the cluster permanently.",
             details: """
-                Another member votes in its place where there is one, its replication slot is dropped, and its
-                replication is ended. A removed node stops its Postgres and cannot rejoin; its data directory
-                stays. Refused for the primary, and where no majority of the voters would be left. On a
-                terminal it asks before it ends automatic failover.
+                Drops the replication slot of NODE and terminates its replication connection. If NODE is a
+                voter, another member becomes a voter in its place, if one is available. The removed node
+                stops its Postgres and cannot rejoin the cluster. Its data directory is not deleted.
+
+                The command refuses to remove the primary, and refuses a removal that would leave no majority
+                of the voters. If the removal would make automatic failover impossible, the command asks for
+                confirmation when it runs on a terminal.
                 """,
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
         CommandEntry(
             id: .memberPromoteVoter, summary: "Make a member a voter.",
             details: """
-                The number of voters stays odd, since one more tolerates no more failures. A new member of the
-                primary region becomes a voter by itself; this is for one that was demoted.
+                A voter takes part in electing the leader, and only a voter can be the primary. New members of
+                the primary region become voters automatically, so you need this command only to undo
+                `matriarch member demote-voter`. Matriarch keeps the number of voters odd, because an even
+                number tolerates no more failures than the odd number below it.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(
             id: .memberDemoteVoter, summary: "Make a member a non-voter.",
             details: """
-                It stays a standby, but is never promoted. Another member votes in its place where there is
-                one; otherwise one more voter loses its vote, so that the number stays odd. On a terminal it
-                asks before it ends automatic failover.
+                NODE remains a standby, but is never promoted in a failover. Another member becomes a voter in
+                its place, if one is available. Otherwise a second voter also loses its vote, so that the
+                number of voters stays odd. If the change would make automatic failover impossible, the
+                command asks for confirmation when it runs on a terminal.
                 """,
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
     ]
@@ -233,35 +259,47 @@ public enum CommandTable {
         CommandEntry(
             id: .reinit, summary: "Clone a standby again from a new base backup.",
             details: """
-                For data that is no longer trusted. The old data directory is kept until the new one is valid,
-                where there is room for both. Refused for the primary.
+                Use this command when you no longer trust the data of a standby. If the disk has room for both
+                copies, the old data directory is kept until the new one is valid. The command is refused for
+                the primary.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(
             id: .restart, summary: "Restart Postgres, on one member or on all.",
             details: """
-                Without NODE on this one. A primary is restarted in place: clients wait or are disconnected
-                meanwhile. --rolling restarts the standbys one by one and waits for each, then switches over
-                and restarts the former primary. Settings that wait for a restart take effect.
+                Restarts Postgres on NODE, or on this node if you give no NODE. Settings that need a restart
+                then take effect. A primary is restarted in place, without a switchover, so its clients wait
+                or are disconnected during the restart.
+
+                With --rolling, the command restarts the standbys one at a time and waits for each to come
+                back. It then switches over to a standby and restarts the former primary.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
-                CommandFlag(.rolling, help: "all members, one after the other, the primary last"), at,
+                CommandFlag(.rolling, help: "restart all members one at a time, the primary last"), at,
                 CommandFlag(.abort, help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
             ],
             place: .agent),
         CommandEntry(
             id: .pause, summary: "Suspend automatic failover until `matriarch resume`.",
             details: """
-                Maintenance mode: no automatic failover, switchover or new voters; standbys go on streaming.
-                The lease still applies: a primary that loses its majority stops, and starts again when the
-                majority is back.
+                Puts the cluster into maintenance mode. Matriarch then performs no automatic failover or
+                switchover, and makes no member a new voter. Standbys continue to stream.
+
+                Fencing still applies during a pause: a primary that loses contact with a majority of the
+                voters is stopped, and starts again when the majority is back.
                 """,
-            flags: [CommandFlag(.for, "DURATION", help: "end by itself after this, such as 30min or 1h")],
+            flags: [
+                CommandFlag(
+                    .for, "DURATION", help: "resume automatically after this time, such as 30min or 1h")
+            ],
             place: .leader),
         CommandEntry(
-            id: .resume, summary: "End a pause.",
-            details: "Turns automatic failover on again. Needs a majority of the voters.",
+            id: .resume, summary: "End a pause and turn automatic failover on again.",
+            details: """
+                Ends the maintenance mode that `matriarch pause` started. A majority of the voters must be
+                reachable.
+                """,
             place: .leader),
     ]
 
@@ -269,56 +307,68 @@ public enum CommandTable {
         CommandEntry(
             id: .url, summary: "Print the URL that an application connects to.",
             details: """
-                It names the proxy port of every member, the nearest first, and no password. Any of them leads
-                to the primary; with --readonly to the nearest standby that keeps up.
+                The URL lists the proxy port of every member, the nearest member first. It contains no
+                password. Each of these ports routes connections to the primary. With --readonly, the URL
+                lists the read-only ports, which route to the nearest standby that is not lagging.
                 """,
             flags: [
-                CommandFlag(.user, "ROLE", help: "whom to connect as; operator_role when left out"),
-                CommandFlag(.database, "NAME", help: "postgres when left out"),
-                CommandFlag(.readonly, help: "for sessions that only read"),
-                CommandFlag(.region, "REGION", help: "where the application runs"),
+                CommandFlag(
+                    .user, "ROLE", help: "the role to connect as (default: the setting operator_role)"),
+                CommandFlag(.database, "NAME", help: "the database to connect to (default: postgres)"),
+                CommandFlag(.readonly, help: "print a URL for read-only sessions"),
+                CommandFlag(
+                    .region, "REGION", help: "the application's region, whose members are listed first"),
                 urlFormat, urlHost,
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
             id: .connect, summary: "Run psql on the primary.",
             details: """
-                Through the proxy port of this node, as operator_role. What follows -- is for psql, and
-                variables such as PGDATABASE and PGUSER count. Root and the agent's user need no password.
-                If the access rules or a changed password refuse that role, psql connects as admin_role.
+                Connects through the proxy port of this node, as the role in the setting operator_role.
+                Arguments after -- are passed to psql, and environment variables such as PGDATABASE and PGUSER
+                apply as usual. Root and the agent's user do not need a password. If operator_role cannot log
+                in, because of the access rules or a changed password, psql connects as admin_role instead.
                 """,
             place: .program, exits: [.done, .refused], takesRest: true),
         CommandEntry(
             id: .events, summary: "Show the history of the cluster, merged from all members.",
             details: """
-                Each failover is one entry, with its cause and the time that every phase took. Members keep
-                their newest events over restarts. A removed member keeps its own: ask for them there.
+                Each failover is shown as one entry, with its cause and the duration of each phase. Every
+                member stores its newest events, and keeps them across restarts. To see the events of a member
+                that was removed, run the command on that node.
                 """,
             flags: [
-                CommandFlag(.all, help: "every event, also the steps of a failover that went well"),
-                CommandFlag(.follow, help: "go on with new events, until interrupted"),
-                CommandFlag(.since, "TIME", help: "only from then on: 2h, or 2026-11-21T02:00 (UTC)"),
-                CommandFlag(.node, "NODE", help: "only what this member recorded"),
+                CommandFlag(.all, help: "show all events, including each step of a successful failover"),
+                CommandFlag(.follow, help: "keep printing new events, until interrupted"),
+                CommandFlag(
+                    .since, "TIME", help: "show only events since TIME: 2h (ago), or 2026-11-21T02:00 (UTC)"),
+                CommandFlag(.node, "NODE", help: "show only the events that this member recorded"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
-            id: .doctor, summary: "Check for problems that hurt now or would in a failover.",
+            id: .doctor,
+            summary: "Check for current problems, and for problems that would affect a failover.",
             details: """
-                Checks settings, ports in both directions, clocks, secret, disks, kernel and limits, Postgres,
-                slots, replication lag and versions on all members, and gives a remedy for each finding. Where
-                no agent runs it checks this machine alone. Exits with 1 on a warning or an alarm, except for
-                two warnings of what may be intended: a superuser whose password works from anywhere, and
-                replication without TLS.
+                On all members, checks the settings, the ports (in both directions), clocks, cluster secret,
+                disks, kernel settings and limits, Postgres, replication slots, replication lag and versions.
+                It prints a remedy for each finding. If no agent runs on this machine, it checks only this
+                machine.
+
+                The command exits with 1 if it finds a warning or an alarm. Two warnings do not affect the
+                exit code, because you may have intended them: a superuser can log in with a password from any
+                address, and replication does not use TLS.
                 """,
             isReadOnly: true, place: .agent, exits: [.done, .refused]),
         CommandEntry(
-            id: .secretCreate, summary: "Write a new cluster secret.",
+            id: .secretCreate, summary: "Generate a new cluster secret and write it to a file.",
             details: """
-                The file is made with mode 0600 and never overwritten. Copy it to every member over a channel
-                that you trust: anyone who has it can join the cluster.
+                Members use the cluster secret to authenticate to each other. The file is created with mode
+                0600, and an existing file is never overwritten. Copy the file to every member over a secure
+                channel, because anyone who has the secret can join the cluster.
                 """,
             flags: [
-                CommandFlag(.output, "FILE", help: "where to; the setting cluster_secret_file when left out")
+                CommandFlag(
+                    .output, "FILE", help: "the file to write (default: the setting cluster_secret_file)")
             ],
             place: .program, exits: [.done, .refused, .notPermitted]),
     ]

@@ -4,9 +4,9 @@ enum ForeignCommandTable {
     static let all = adding(patroniFlags, to: patroni) + adding(repmgrFlags, to: repmgr) + [logs]
 
     static let settingsAdvice = """
-        use: matriarch config set KEY=VALUE, for Postgres' settings and for lease_duration (Patroni's ttl), \
-        synchronous_mode (off, quorum, quorum_strict) and maximum_lag_on_failover; for pg_hba: \
-        matriarch access set FILE
+        use matriarch config set KEY=VALUE to change Postgres settings, lease_duration (Patroni's ttl), \
+        synchronous_mode (off, quorum, quorum_strict) or maximum_lag_on_failover; to change pg_hba rules, \
+        use matriarch access set FILE
         """
 
     private static func adding(_ flags: [ForeignCommand.Flag], to foreignCommands: [ForeignCommand])
@@ -21,8 +21,8 @@ enum ForeignCommandTable {
 
     /// The other tool's file or address may lead to another cluster than this machine's.
     private static let local = ForeignCommand.Flag.Effect.refused(
-        "leave it out: matriarch asks the agent of this machine, which --config FILE names by its "
-            + "matriarch.conf")
+        "omit this flag: matriarch always connects to the agent on this machine; if its matriarch.conf is "
+            + "not in the default place, use --config FILE")
 
     private static let logs = ForeignCommand(
         "logs",
@@ -36,7 +36,7 @@ enum ForeignCommandTable {
     private static let patroniFlags = [
         ForeignCommand.Flag("-c --config-file -d --dcs-url --dcs =", local),
         ForeignCommand.Flag("-k --insecure", .ignored),
-        ForeignCommand.Flag("--group =", .refused("leave it out: there are no Citus groups")),
+        ForeignCommand.Flag("--group =", .refused("omit this flag: Matriarch has no Citus groups")),
     ]
 
     private static let format = ForeignCommand.Flag(
@@ -80,14 +80,16 @@ enum ForeignCommandTable {
                 scheduled, unasked, ForeignCommand.Flag("--pending --any", byName),
                 ForeignCommand.Flag("-r --role --pg-version =", byName),
                 ForeignCommand.Flag(
-                    "--timeout =", .refused("leave it out: the setting stop_timeout bounds the stop")),
+                    "--timeout =",
+                    .refused("omit this flag: the setting stop_timeout limits the shutdown time")),
             ]),
         ForeignCommand(
             "reinit", runs: "reinit", .clusterAndNode,
             flags: [
                 unasked, wait,
                 ForeignCommand.Flag(
-                    "--from-leader", .refused("leave it out: the tag clonefrom chooses the source")),
+                    "--from-leader",
+                    .refused("omit this flag: the tag clonefrom selects the member to clone from")),
             ]),
         ForeignCommand(
             "flush", runs: "--abort", .flush,
@@ -106,7 +108,8 @@ enum ForeignCommandTable {
                             "leader": [], "primary": [], "master": [], "replica": ["--readonly"],
                             "standby": ["--readonly"], "any": ["--readonly"],
                         ], otherwise: "use: matriarch url, or matriarch url --readonly")),
-                ForeignCommand.Flag("-m --member =", .refused("use: matriarch member list, for its address")),
+                ForeignCommand.Flag(
+                    "-m --member =", .refused("use matriarch member list to find the member's address")),
             ]),
         ForeignCommand("query", advice: "use: matriarch connect -- -c 'SQL', which runs psql on the primary"),
         ForeignCommand(
@@ -118,8 +121,8 @@ enum ForeignCommandTable {
                 + "matriarch config set needs no reload"),
         ForeignCommand(
             "remove",
-            advice: "use: matriarch member remove NODE for one member, or matriarch release to leave plain "
-                + "Postgres; there is no DCS to clean"),
+            advice: "use: matriarch member remove NODE for one member, or matriarch release to convert the "
+                + "cluster to plain Postgres; Matriarch has no DCS to clean up"),
         ForeignCommand(
             "promote-cluster", "demote-cluster",
             advice: "there are no standby clusters: one cluster spans the regions; use: "
@@ -169,29 +172,30 @@ enum ForeignCommandTable {
                     "--repmgrd-force-unpause", .refused("use: matriarch resume, before the switchover")),
                 ForeignCommand.Flag("-F --force", .force),
                 ForeignCommand.Flag(
-                    "--always-promote", .refused("leave it out: a switchover loses no commit")),
+                    "--always-promote", .refused("omit this flag: a switchover loses no commit")),
             ]),
         ForeignCommand("service pause", "daemon pause", runs: "pause"),
         ForeignCommand("service unpause", "daemon unpause", runs: "resume"),
         ForeignCommand(
             "standby promote",
-            advice: "a lost primary is replaced automatically, and matriarch explain says what that waits "
-                + "for; to choose the member, use: matriarch failover --to NODE"),
+            advice: "a lost primary is replaced automatically, and matriarch explain shows what the failover "
+                + "is waiting for; to choose the new primary yourself, use: matriarch failover --to NODE"),
         ForeignCommand(
             "standby follow", "node rejoin",
-            advice: "none is needed: a member follows the primary by itself, after pg_rewind if need be; "
-                + "see matriarch status"),
+            advice: "no command is needed: a member follows the primary automatically, after pg_rewind if "
+                + "necessary; see matriarch status"),
         ForeignCommand(
             "standby clone",
-            advice: "a new node clones by itself when matriarchd starts with peers set; for a member, use: "
-                + "matriarch reinit NODE"),
+            advice: "a new node is cloned automatically when matriarchd starts with peers set; to clone an "
+                + "existing member again, use: matriarch reinit NODE"),
         ForeignCommand(
             "primary register", "standby register",
-            advice: "none is needed: a node joins when matriarchd starts; to keep existing data, use: "
+            advice: "no command is needed: a node joins when matriarchd starts; to keep existing data, use: "
                 + "matriarch adopt DIR"),
         ForeignCommand(
             "witness register",
-            advice: "none is needed: start matriarchd with node_kind = 'witness'; see matriarch member list"),
+            advice: "no command is needed: start matriarchd with node_kind = 'witness', then check "
+                + "matriarch member list"),
         ForeignCommand(
             "primary unregister", "standby unregister", "witness unregister",
             advice: "use: matriarch member remove NODE"),
@@ -200,8 +204,9 @@ enum ForeignCommandTable {
             advice: "use: matriarch restart for Postgres alone, or systemctl start|stop|reload matriarchd"),
         ForeignCommand(
             "daemon start", "daemon stop",
-            advice: "use: systemctl start|stop matriarchd, which starts and stops Postgres too; to end only "
-                + "automatic failover: matriarch pause"),
-        ForeignCommand("cluster cleanup", advice: "none is needed: each member keeps only its newest events"),
+            advice: "use: systemctl start|stop matriarchd, which starts and stops Postgres too; to turn off "
+                + "only automatic failover, use: matriarch pause"),
+        ForeignCommand(
+            "cluster cleanup", advice: "no command is needed: each member keeps only its newest events"),
     ]
 }

@@ -98,7 +98,7 @@ struct ForeignCommandTranslation {
             arguments += flags.filter { !arguments.contains($0) }
         case .force:
             assumptions.notes.append(
-                "\(spelling) is left out, since nothing is asked. A loss of commits is accepted only by "
+                "\(spelling) is ignored, because there is no prompt to skip. To accept losing commits, use "
                     + "`matriarch failover --to NODE --force`")
         case .watch: arguments.append("--watch")
         case .scheduled: if let value, value != "now" { arguments.append("--at=\(value)") }
@@ -168,7 +168,7 @@ struct ForeignCommandTranslation {
         }
         if let surplus = words.first {
             let pointer = HelpText.pointer(for: CommandTable.entry(name))
-            throw UsageError(description: "'\(surplus)' is more than '\(name)' takes\n\(pointer)")
+            throw UsageError(description: "unexpected argument '\(surplus)' for '\(name)'\n\(pointer)")
         }
     }
 }

@@ -2,8 +2,8 @@
 public enum HelpText {
     /// The commands by task, daily work first.
     static let groups: [(title: String, commands: [CommandID])] = [
-        ("look at the cluster", [.status, .alarms, .explain, .events, .checks, .doctor, .sessions]),
-        ("maintain it", [.failover, .restart, .pause, .resume, .connect]),
+        ("inspect the cluster", [.status, .alarms, .explain, .events, .checks, .doctor, .sessions]),
+        ("maintenance", [.failover, .restart, .pause, .resume, .connect]),
         ("settings", [.configShow, .configSet, .configReset, .configApply, .configExport]),
         ("backups", [.backupList, .backupCreate, .backupVerify, .backupConfigure, .restore]),
         (
@@ -25,15 +25,16 @@ public enum HelpText {
             ]
         ),
         ("major upgrades", [.upgrade, .upgradeCancel, .upgradeFinish, .upgradeRollback]),
-        ("disasters", [.quorumForce, .clusterPromote, .clusterDemote]),
-        ("move in or out", [.importPatroni, .importRepmgr, .adopt, .release]),
+        ("disaster recovery", [.quorumForce, .clusterPromote, .clusterDemote]),
+        ("migrate to or from Matriarch", [.importPatroni, .importRepmgr, .adopt, .release]),
     ]
 
     private static func rows(of id: CommandID) -> [(String, String)] {
         guard let entry = CommandTable.entry(id.rawValue) else { return [] }
         guard id == .failover else { return [(entry.name, entry.summary)] }
         return [
-            ("switchover", entry.summary), (entry.name, "The same; with --force even if commits are lost."),
+            ("switchover", entry.summary),
+            (entry.name, "The same as switchover. With --force, promote even if commits are lost."),
         ]
     }
 
@@ -44,11 +45,12 @@ public enum HelpText {
         return """
             usage: matriarch COMMAND [FLAG…]
 
-            Run it on any member: the local agent answers, or forwards the command to the leader.
-            Commands of patronictl and repmgr, such as `list` and `cluster show`, work too or name ours.
+            Run matriarch on any member. The local agent handles the command or forwards it to the leader.
+            You can also type patronictl and repmgr commands, such as `list` and `cluster show`.
+            They either work directly or print the matriarch command to use instead.
 
             \(sections.joined(separator: "\n"))
-            every command takes:
+            flags for every command:
             \(columns(CommandTable.commonFlags.map { ($0.usage, $0.help) }))
             exit codes:
             \(columns(ExitCode.allCases.map { ("\($0.rawValue)", $0.meaning) }))
@@ -85,9 +87,9 @@ public enum HelpText {
 
     static func permission(_ entry: CommandEntry) -> String {
         switch (entry.place, entry.isReadOnly) {
-        case (.program, _): "Runs without an agent."
-        case (_, true): "Any user of the machine may run it."
-        case (_, false): "Only root and the user of the agent may run it."
+        case (.program, _): "This command does not need a running agent."
+        case (_, true): "Any user of the machine may run this command."
+        case (_, false): "Only root and the agent's user may run this command."
         }
     }
 

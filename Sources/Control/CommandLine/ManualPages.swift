@@ -14,15 +14,15 @@ enum ManualPages {
             .I COMMAND
             [\\fIFLAG\\fP...]
             .SH DESCRIPTION
-            Run it on any member: the local agent, \\fBmatriarchd\\fP(8), answers, or forwards the
-            command to the leader.
+            Run matriarch on any member. The local agent, \\fBmatriarchd\\fP(8), handles the command or
+            forwards it to the leader.
             .SH COMMANDS
 
             """
         let common = CommandTable.commonFlags.map { item($0.usage, $0.help) }.joined()
         let exits = ExitCode.allCases.map { item("\($0.rawValue)", $0.meaning) }.joined()
         let tail = files([
-            (ConfigurationSources.standardPath, "settings; says where the agent's control socket is")
+            (ConfigurationSources.standardPath, "the configuration file, used to find the agent's socket")
         ])
         return head + CommandTable.all.map(section).joined() + ".SH COMMON FLAGS\n" + common
             + ".SH EXIT STATUS\n" + exits + tail + seeAlso("matriarchd(8)", "matriarch.conf(5)")
@@ -42,23 +42,24 @@ enum ManualPages {
         (
             "SIGTERM, SIGINT",
             """
-            Stop this node: a primary first switches over to the best standby, then Postgres stops, then \
-            the agent.
+            Stop this node. If it is the primary, it first switches over to the best standby. Then \
+            Postgres stops, and finally the agent exits.
             """
         ),
-        ("SIGHUP", "Reload the settings. What needs a restart is reported as pending."),
+        ("SIGHUP", "Reload the settings. Changes that need a restart are reported as pending."),
         (
             "SIGUSR1",
             """
-            Switchover: from a primary to the best candidate, or to a standby of the primary region. Refused \
-            where that would be unsafe; the agent's log says why.
+            Start a switchover. On the primary, switch over to the best candidate. On a standby of the \
+            primary region, switch over to that standby. An unsafe switchover is refused, and the agent \
+            logs the reason.
             """
         ),
         (
             "SIGUSR2",
             """
-            Replace this agent by the program on the disk; Postgres and its connections are not touched. \
-            Packages upgrade this way.
+            Restart only the agent, using the matriarchd program that is now installed. Postgres and its \
+            connections are not affected. Package upgrades use this signal.
             """
         ),
     ]
@@ -75,24 +76,27 @@ enum ManualPages {
             .B matriarchd
             \\fB\\-\\-check\\-config\\fP | \\fB\\-\\-describe\\-config\\fP
             .SH DESCRIPTION
-            The agent: one on each machine that is a member of the cluster, run as user postgres by
-            systemd (\\fBsystemctl enable \\-\\-now matriarchd\\fP). It stays in the foreground and logs to
-            standard error. Two programs run beside it in units of their own and outlive it:
-            matriarch\\-guard, the parent of Postgres, which fences a primary whose lease has expired; and
-            matriarch\\-proxy, which routes clients to the primary.
+            matriarchd is the agent that runs on each member of the cluster. systemd runs it as the user
+            postgres (\\fBsystemctl enable \\-\\-now matriarchd\\fP). It stays in the foreground and logs to
+            standard error. Two other programs run in their own systemd units, and keep running if the
+            agent exits. matriarch\\-guard is the parent process of Postgres, and fences a primary whose
+            lease has expired. matriarch\\-proxy routes clients to the primary.
             .SH OPTIONS
 
             """
         let options = AgentArguments.options.map { item($0.usage, $0.help) }.joined()
         let exits = [
-            ("0", "after SIGTERM"), ("78", "wrong settings, wrong ownership, or a port in use"),
-            ("1", "otherwise"),
+            ("0", "a normal stop after SIGTERM"),
+            ("78", "invalid settings, wrong file ownership, or a port that is in use"),
+            ("1", "any other failure"),
         ]
         return head + options + ".SH SIGNALS\n" + signals.map { item($0.0, $0.1) }.joined()
-            + paragraph("To the agent alone: `systemctl kill --kill-whom=main -s SIGUSR1 matriarchd`.")
+            + paragraph(
+                "To signal only the agent, run for example "
+                    + "`systemctl kill --kill-whom=main -s SIGUSR1 matriarchd`.")
             + ".SH EXIT STATUS\n" + exits.map { item($0.0, $0.1) }.joined()
             + files([
-                (ConfigurationSources.standardPath, "settings"),
+                (ConfigurationSources.standardPath, "the configuration file"),
                 ("/var/lib/matriarch", "data directory of Postgres, and the agent's state"),
                 ("/run/matriarch", "sockets, and lease state that is valid until the next boot"),
             ]) + seeAlso("matriarch(1)", "matriarch.conf(5)")

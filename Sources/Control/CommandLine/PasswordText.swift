@@ -27,7 +27,7 @@ public enum PasswordText {
         guard let first = scalars.first, let last = scalars.last else {
             return "is empty: it must be the file's only line"
         }
-        if password.utf8.count > mostBytes { return "is too long: it may have \(mostBytes) bytes" }
+        if password.utf8.count > mostBytes { return "is too long: the limit is \(mostBytes) bytes" }
         if scalars.contains(where: { Character($0).isNewline }) {
             return "has several lines: it must be the file's only line"
         }
@@ -35,7 +35,7 @@ public enum PasswordText {
             return "has a control character, such as a tab: it must be printable UTF-8"
         }
         if first.properties.isWhitespace || last.properties.isWhitespace {
-            return "begins or ends with a space, which \(reader) may drop: remove it"
+            return "begins or ends with a space, which \(reader) may drop: remove the space"
         }
         return nil
     }
