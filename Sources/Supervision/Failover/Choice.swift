@@ -75,14 +75,19 @@ extension Node {
             // Only the member that began to open a timeline may continue from it.
             if isBound {
                 return .wait(
-                    "\(fuller.member) began timeline \(fuller.position.timeline) and must lead")
+                    "\(fuller.member) started timeline \(fuller.position.timeline), so it must "
+                        + "become the primary"
+                )
             }
         } else if let fuller, eligible.member == me {
             return .pull(from: fuller.member, fuller.position)
         }
         if let lag, !canCatchUp { return .wait(lag) }
         if isPaused, eligible.member != me {
-            return .wait("\(eligible.member) would lead, but while paused only the last primary may")
+            return .wait(
+                "\(eligible.member) would be promoted, but the cluster is paused: only the last primary "
+                    + "may be primary"
+            )
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
             return .wait("the leadership was passed to \(eligible.member) a moment ago")
@@ -147,7 +152,8 @@ extension Node {
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
-            "no member that answered has valid data and may be promoted\(why): bring one back; \(Node.wayOut)"
+            "no member that answered has valid data and may be promoted\(why): bring back a suitable "
+            + "member; \(Node.wayOut)"
     }
 
     /// Decides between two members at the same position: the higher priority wins, else this member, which
@@ -216,8 +222,8 @@ extension Node {
         let lastAnswered = last.map(promotion.isKnown) ?? true
         if !heard, !lastAnswered, override == nil, now - promotion.startedAt < settings.coldStartWait {
             return
-                "the last primary \(last?.name ?? "") has not been heard since the cold start: waiting for "
-                + "it (cold_start_wait)"
+                "the last primary \(last?.name ?? "") has not answered since the cluster started: "
+                + "waiting for it (cold_start_wait)"
         }
         // This machine may be an old snapshot, and the others hear it only after its original's silence.
         if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
@@ -247,7 +253,7 @@ extension Node {
     }
 
     /// What an operator can do when a promotion could lose acknowledged writes.
-    static let wayOut = "`matriarch failover --force` promotes anyway, and first says what would be lost"
+    static let wayOut = "`matriarch failover --force` promotes anyway, and first shows what would be lost"
 
     /// The furthest position that the history is known to have reached, on any member.
     func furthestKnown(_ best: Position, _ document: ClusterDocument, _ promotion: Promotion) -> Position {

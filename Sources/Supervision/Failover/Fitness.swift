@@ -45,18 +45,18 @@ extension Node {
         guard let record = document.member(me), record.instance == instance else {
             return Reason(.temporary, "not a member")
         }
-        if record.kind == .witness { return "a \(record.kindName)" }
+        if record.kind == .witness { return "it is a \(record.kindName)" }
         // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
         if record.peerAddress != settings.member.peerAddress, !isOnlyVoter, !relocation.isAgreed(by: me) {
             let isPort = record.address == settings.member.address
             let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
-            let text = "the cluster knows it at \(places[0]), it is at \(places[1])"
+            let text = "the cluster knows it at \(places[0]), but it is now at \(places[1])"
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }
-        if duplicates.original != nil { return "its machine is a copy of another member's" }
+        if duplicates.original != nil { return "its machine is a copy of another member's machine" }
         if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {
@@ -131,7 +131,7 @@ extension Node {
     /// Why this member could not be promoted as it stands.
     var unpromotable: String? {
         if let member = document?.member(me) {
-            if member.kind == .witness { return "a \(member.kindName)" }
+            if member.kind == .witness { return "it is a \(member.kindName)" }
             if member.neverLeads, !isAlone, document?.isNamed(me) != true { return "tagged nofailover" }
             if member.region != document?.primaryRegion { return "not in the primary region" }
         }
@@ -144,7 +144,7 @@ extension Node {
     /// Why this member stands back after a failed promotion; nil when it does not.
     var failedPromotion: String? {
         guard failover.unfitUntil > now else { return nil }
-        return "a promotion failed here a moment ago"
+        return "its promotion failed a moment ago"
             + (jobs.failure(of: .promote).map(\.reason).map { ": \($0)" } ?? "")
     }
 

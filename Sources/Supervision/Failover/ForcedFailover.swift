@@ -88,12 +88,14 @@ extension Node {
         if holdsPrimacy, let hang {
             // A hung primary can't switch over cleanly, and must be killed first.
             let isAllowed = document.durability.isQuorum || settings.hangFailover || isPaused
-            let way = "set it to `on` on \(me) (`systemctl reload matriarchd`), and another member takes over"
+            let way =
+                "set hang_failover to `on` on \(me) and run `systemctl reload matriarchd`; then another "
+                + "member takes over"
             let reason = "\(me) is primary and hangs (\(hang)): \(hangOutcome)"
             return .refused(isAllowed ? reason : "\(reason): \(way)")
         }
         if writesAsPrimary {
-            let reason = "\(me) is primary: use `matriarch switchover`, nothing has to be forced"
+            let reason = "\(me) is primary: no failover has to be forced; use `matriarch switchover`"
             return .refused(reason)
         }
         if isPaused {
@@ -103,7 +105,7 @@ extension Node {
         guard needsFreeze, raft.canPropose, let since = leadership?.promotion.majorityFrozenAt,
             now - since >= raft.timings.freezeGrace
         else {
-            let reason = decision.reason ?? "\(me) leads and is at rule \(decision.rule)"
+            let reason = decision.reason ?? "the leader \(me) is busy (rule \(decision.rule))"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
         guard holdsBack(chooseFreshest()) else {
@@ -120,7 +122,8 @@ extension Node {
         let barred = here.filter { document.member($0)?.neverLeads == true && document.voters.contains($0) }
         guard wanted == nil, let first = barred.first else { return reason }
         return
-            "no remaining member may lead. \(first) is barred by its tags only: name it with `--to \(first)`"
+            "no remaining member may be promoted. Only its tags exclude \(first): to promote it anyway, add "
+            + "`--to \(first)`"
     }
 
     /// What the frozen members are known to lack, in bytes and seconds.
@@ -147,22 +150,24 @@ extension Node {
         let bytes = held.position.lsn.behind(known.lsn)
         var lines = [
             bytes == 0
-                ? "no WAL is known to be missing: \(held.member) holds all up to \(held.position)"
-                : "\(bytes) bytes of WAL are known to be lost: \(held.member) holds the most, up to "
+                ? "no WAL is known to be missing: \(held.member) has all WAL up to \(held.position)"
+                : "\(bytes) bytes of WAL are known to be lost: \(held.member) has the most WAL, up to "
                     + "\(held.position), and the last known WAL position is \(known)"
         ]
         lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
         if let last = document.primary?.member, away.contains(last) {
             let age =
-                lastPrimaryBeaconAge.map { "in the \(($0).milliseconds / 1000) s since" } ?? "since then"
+                lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" } ?? "after that"
             lines.append(
-                "what \(last) wrote \(age) is not known here, and is lost unless another member has it")
+                "anything that \(last) wrote \(age) is unknown to \(me), and is lost unless another "
+                    + "member has it"
+            )
         }
         return lines
     }
 
     private func lastHeard(of member: MemberID) -> String {
-        guard let heard = report(of: member) else { return "not heard since this agent started" }
+        guard let heard = report(of: member) else { return "no contact since this agent started" }
         let end = heard.report.position.map { ", at \($0)" } ?? ""
         return "last heard \((now - heard.at).milliseconds / 1000) s ago\(end)"
     }

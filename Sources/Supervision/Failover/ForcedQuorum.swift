@@ -74,13 +74,16 @@ extension Node {
 
     private var refusalBesideLeader: String? {
         // A leader that has missed several heartbeats may be gone.
-        if rollback.verdict?.isLed == true { return "a leader admits \(me) again by itself" }
+        if rollback.verdict?.isLed == true {
+            return "the cluster has a leader, which will readmit \(me) automatically"
+        }
         guard let leader = heardLeader, isLeader || now - raft.lastHeard < raft.timings.lease / 2 else {
             return nil
         }
         return
-            "\(leader) leads, so a majority is reachable. If no member is promoted, `matriarch status` says "
-            + "why, and `matriarch failover --force` promotes one anyway"
+            "\(leader) is the leader, so a majority is reachable. If no member is promoted, "
+            + "`matriarch status` shows why, and `matriarch failover --force` "
+            + "promotes one anyway"
     }
 
     /// Tells the operator to try again while an ordinary election may still succeed and lose nothing.
@@ -88,8 +91,8 @@ extension Node {
         if !isForsaken {
             let left = raft.timeoutForLeader - (now - raft.lastHeard)
             let reason =
-                "a leader was heard a moment ago: the others have \(left.milliseconds / 1000 + 1) s "
-                + "to elect one"
+                "a leader was reachable a moment ago: the other members have "
+                + "\(left.milliseconds / 1000 + 1) s left to elect a new one"
             return .tryAgain(reason)
         }
         guard duplicates.original == nil,
@@ -102,7 +105,8 @@ extension Node {
             })
         else { return nil }
         let there = names(document.voters.all.filter(isReachable))
-        let reason = "a majority of the voters is reachable (\(there)): they elect a leader by themselves"
+        let reason =
+            "a majority of the voters is reachable (\(there)): they will elect a leader automatically"
         return .tryAgain(reason)
     }
 
@@ -178,7 +182,7 @@ extension Node {
             .filter { $0 != region }
         let text = "no reachable member of region \(region) holds valid data"
         guard let other = others.min() else { return text }
-        return text + ": to go on in \(other), name it with `--region \(other)`"
+        return text + ": to continue in region \(other), add `--region \(other)`"
     }
 
     private func lossOfGeneration(
@@ -198,7 +202,7 @@ extension Node {
 
     private func outlook(_ document: ClusterDocument, _ rest: Remainder, _ gone: [MemberID]) -> [String] {
         var lines = [
-            "the voters become \(names(rest.voters)), in region \(rest.region), and the member there with "
+            "the voters become \(names(rest.voters)), in region \(rest.region), and the one with "
                 + "the most WAL is promoted"
         ]
         if rest.syncMembers.count == 1, let last = rest.syncMembers.first,
@@ -208,14 +212,16 @@ extension Node {
                     || document.member(last)?.isDelayed == true
         {
             lines.append(
-                "the delay of \(last) ends, and it replays all its WAL: copy from it first what you need"
+                "\(last) will stop being a delayed standby and replay all its WAL: first copy any data that "
+                    + "you need from it"
             )
         }
         if !gone.isEmpty {
             lines += [
-                "\(names(gone)) may still run, cut off from here: a primary among them takes writes until "
-                    + "its lease ends, or while it hears a majority of \(names(document.voters.all))",
-                "a member that comes back rejoins as a new member; what it alone had written is set aside "
+                "\(names(gone)) may still be running, cut off from this node: a primary among them accepts "
+                    + "writes until its lease expires, or for as long as it reaches a majority of "
+                    + "\(names(document.voters.all))",
+                "a member that comes back rejoins as a new member; data that only it has is set aside "
                     + "in <data_directory>.diverged/, up to \(Divergence.keptBytes.byteSize) of WAL",
             ]
         }
@@ -235,7 +241,7 @@ extension Node {
         let silent = document.voters.all.filter { !isReachable($0) }
         return
             "no majority of the voters is reachable (no answer from \(names(silent))): bring them back; if "
-            + "they are gone for good, `matriarch quorum force` goes on without them, and first says what "
+            + "they are gone for good, `matriarch quorum force` continues without them, and first shows what "
             + "would be lost"
     }
 

@@ -41,7 +41,9 @@ extension Rule {
 
     static let readLogEnd = Rule(
         name: "read-log-end",
-        why: "A standby that is not yet consistent refuses connections: a stop shows where its WAL ends.",
+        why:
+            "A standby that is not yet consistent refuses connections: it is stopped to find where "
+            + "its WAL ends.",
         applies: { node in
             node.postgres.state == .starting && node.postgres.report?.awaitsLog == true
                 && node.armedEpoch == nil
@@ -64,7 +66,7 @@ extension Rule {
             if node.mustAdmitMovedMember { return Rule.configureStandby.action(node) }
             let leader = node.raft.leader?.name ?? "a leader"
             return .wait(
-                "replication is frozen for the failover in term \(node.store.data.frozenTerm), "
+                "replication is stopped for the failover in term \(node.store.data.frozenTerm), "
                     + "waiting for \(leader)"
             )
         })
@@ -72,7 +74,7 @@ extension Rule {
 
 extension FreezeAnswer {
     mutating func stillReplays(upTo end: Position) {
-        (endInFiles, unpromotable) = (end, unpromotable ?? "it still replays its WAL")
+        (endInFiles, unpromotable) = (end, unpromotable ?? "it is still replaying its WAL")
     }
 }
 
@@ -142,7 +144,7 @@ extension Node {
 
     private var witnessAnswer: FreezeAnswer {
         FreezeAnswer(
-            term: raft.term, verdict: .noData, dataState: .none, unpromotable: "a witness",
+            term: raft.term, verdict: .noData, dataState: .none, unpromotable: "it is a witness",
             isLastPrimary: false,
             lastPrimary: nil)
     }

@@ -17,7 +17,7 @@ extension Node {
             let away = syncSet.members.filter { !here.contains($0) }.map { absence($0, promotion) }
             let members = syncSet.members.map(\.name).joined(separator: ", ")
             return "an acknowledged write could be lost: \(syncSet.frozenNeeded) of \(members) must answer; "
-                + "missing: \(away.joined(separator: ", ")). Bring them back; \(Node.wayOut)"
+                + "missing: \(away.joined(separator: ", ")). Bring the missing members back; \(Node.wayOut)"
         }
         return nil
     }

@@ -23,7 +23,10 @@ extension Rule {
     static let paused = Rule(
         name: "paused", why: "While the cluster is paused, only the last primary may be primary.",
         applies: { $0.pausedPrimary != nil },
-        action: { .release(to: $0.pausedPrimary, "the cluster is paused: the last primary leads again") })
+        action: {
+            .release(
+                to: $0.pausedPrimary, "the cluster is paused: the leadership returns to the last primary")
+        })
 }
 
 extension Node {

@@ -5,7 +5,7 @@ import Consensus
 extension Rule {
     static let burnPromotion = Rule(
         name: "burn-promotion",
-        why: "A promotion to another timeline than the reserved one must never be followed.",
+        why: "Postgres was promoted to a timeline other than the reserved one, which no standby may follow.",
         applies: { node in
             guard let promoted = node.leadership?.promotion.promoted, node.isReservedHere else {
                 return false
@@ -41,7 +41,7 @@ extension Rule {
 
     static let promote = Rule(
         name: "promote",
-        why: "The standbys are frozen, a timeline is reserved and the guard is armed: promotion is safe.",
+        why: "Replication is stopped, a timeline is reserved and the guard is armed: promotion is safe.",
         applies: { node in
             node.isReservedHere && node.armedEpoch == node.raft.term && node.postgres.state == .standby
                 && node.store.data.intent == node.promotionIntent
@@ -58,7 +58,7 @@ extension Rule {
     static let awaitPromotion = Rule(
         name: "await-promotion",
         why: "This member was chosen as primary, and its promotion has not finished.",
-        remedy: "read the server log there: it shows the promotion's progress or its error",
+        remedy: "read the server log on that member: it shows the promotion's progress or its error",
         applies: { $0.isReservedHere },
         action: { node in .wait(node.failureText ?? "Postgres is being promoted") })
 
@@ -72,7 +72,7 @@ extension Rule {
         },
         action: { node in
             guard case .promote(let member) = node.chooseFreshest() else { return .wait(nil) }
-            let merit = node.hasMuchToReplay(node.me) ? "can write sooner" : "has more WAL"
+            let merit = node.hasMuchToReplay(node.me) ? "can accept writes sooner" : "has more WAL"
             let isReadier = node.merit(of: member).grade > node.merit(of: node.me).grade
             return .release(to: member, isReadier ? "\(node.me) is not ready" : "\(member) \(merit)")
         })
@@ -93,10 +93,12 @@ extension Rule {
 
     static let stepAside = Rule(
         name: "step-aside",
-        why: "A leader that can't tell where its own WAL ends would block the failover.",
+        why:
+            "A leader that can't determine where its own WAL ends would block the failover, so "
+            + "it steps down.",
         applies: { $0.standIn != nil },
         action: { node in
-            .release(to: node.standIn, "\(node.me) can't tell where its own WAL ends")
+            .release(to: node.standIn, "\(node.me) can't determine where its own WAL ends")
         })
 
     static let awaitFreeze = Rule(

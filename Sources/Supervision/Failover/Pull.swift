@@ -4,7 +4,8 @@ import Consensus
 
 extension Rule {
     static let pullTail = Rule(
-        name: "pull-tail", why: "WAL that only an unpromotable member has is fetched before the promotion.",
+        name: "pull-tail",
+        why: "If a member that can't be promoted has the most WAL, that WAL is fetched before the promotion.",
         applies: { node in
             guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
                 node.postgres.state == .standby, node.postgres.report?.gate == .closed, node.mayTry(.follow),

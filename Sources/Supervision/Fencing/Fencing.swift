@@ -6,24 +6,32 @@ extension Rule {
     static let guardGone = Rule(
         name: "guard-gone",
         why: "A member without a guard can't be primary, so it must let another member lead.",
-        remedy: "find out why matriarch-guard does not run there: read the guard's log",
+        remedy: "find out why matriarch-guard is not running on that member: read the guard's log",
         applies: { $0.isLeader && !$0.isAlone && $0.isGuardGone },
-        action: { .abdicate("the guard on \($0.me) does not come back: \($0.me) lets its lease expire") }
+        action: {
+            .abdicate(
+                "the guard on \($0.me) is still not running: \($0.me) lets its lease expire, so that "
+                    + "another member can lead"
+            )
+        }
     )
 
     static let guardUnknown = Rule(
         name: "guard-unknown",
         why: "Until the guard reports, the agent can't know whether the local Postgres may write.",
-        remedy: "find out why matriarch-guard does not run there: read the guard's log",
+        remedy: "find out why matriarch-guard is not running on that member: read the guard's log",
         applies: { $0.fence.report == nil }, action: { _ in .wait("the guard does not answer") })
 
     static let overthrown = Rule(
         name: "overthrown",
-        why: "Another member leads a later term: anything written here now would be lost.",
+        why:
+            "Another member was elected leader in a later term: anything written on this one now "
+            + "would be lost.",
         applies: { $0.isOverthrown && $0.isAlive },
         action: { node in
             let leader = node.raft.leader?.name ?? "another member"
-            return .kill("term \(node.armedEpoch ?? 0) is over, \(leader) leads term \(node.raft.term)")
+            return .kill(
+                "term \(node.armedEpoch ?? 0) is over, and \(leader) is the leader in term \(node.raft.term)")
         })
 
     static let promotionAbandoned = Rule(
@@ -57,7 +65,9 @@ extension Rule {
 
     static let doomedRelease = Rule(
         name: "doomed-release",
-        why: "Killed processes that wait for a disk never write again, so the lease need not expire first.",
+        why:
+            "Killed processes that are stuck on disk I/O can't write, so the leader steps down "
+            + "before its lease expires.",
         applies: { node in
             node.isLeader && node.isDoomed && node.armedEpoch == nil
                 && (node.switchover.isClosed || !node.switchover.isRunning && node.restartCandidate != nil)
@@ -65,14 +75,16 @@ extension Rule {
         action: { node in
             .release(
                 to: node.switchover.run?.target ?? node.restartCandidate,
-                "all that is left of Postgres on \(node.me) is killed and only waits for the kernel")
+                "Postgres on \(node.me) was killed; its remaining processes are stuck in the kernel "
+                    + "and can't write"
+            )
         })
 
     static let unprovenDeath = Rule(
         name: "unproven-death",
         why:
             "A leader whose Postgres can't be killed lets its lease expire, so that another member can lead.",
-        remedy: "repair the disk that its processes wait for, or reboot the machine",
+        remedy: "repair the disk on which the Postgres processes are stuck, or reboot the machine",
         applies: { $0.isLeader && $0.isUnkillable && $0.armedEpoch == nil && !$0.isAlone },
         action: { .abdicate("\($0.unkillable ?? ""): \($0.me) lets its lease expire") })
 

@@ -39,19 +39,22 @@ extension Node {
         guard renewals.gaps.count > 0, !isAlone, let lease = document?.lease else { return nil }
         if isOpen, fence.suspends, fence.report?.suspensionEnd == nil {
             return .advice(
-                "lease", "its guard is of an earlier release, and ignores lease_expiry = suspend",
-                remedy: "there: systemctl restart matriarchd, which switches over first")
+                "lease", "its matriarch-guard is from an earlier release, and ignores lease_expiry = suspend",
+                remedy: "on that member, run `systemctl restart matriarchd`, which switches over first")
         }
         let misses = renewals.nearMisses.filter { $0.length > lease / 2 && now - $0.at < Renewals.memory }
         guard let worst = misses.max(by: { $0.length < $1.length }) else {
-            return Finding(.ok, "lease", "lease_duration fits: no renewal has needed half of it")
+            return Finding(
+                .ok, "lease", "lease_duration is long enough: no lease renewal has taken more than half of it"
+            )
         }
         let fitting = min((worst.length * 2).wholeSeconds + 1, 60)
         let longer = ", or accept slower failovers: matriarch config set lease_duration=\(fitting)s"
         return .advice(
             "lease",
-            "\(misses.count) of its renewals needed over half of the lease of \(lease.milliseconds) ms; the "
-                + "longest gap was \(worst.length.milliseconds) ms, \((now - worst.at).roughly) ago",
+            "\(misses.count) lease renewals took more than half of the lease of "
+                + "\(lease.milliseconds) ms; the longest gap was \(worst.length.milliseconds) ms, "
+                + "\((now - worst.at).roughly) ago",
             remedy: "find what stalls the network or the machines" + (lease < .seconds(fitting) ? longer : "")
         )
     }

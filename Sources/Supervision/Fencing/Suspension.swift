@@ -6,27 +6,32 @@ import Consensus
 extension Rule {
     static let suspendedKill = Rule(
         name: "suspended-kill",
-        why: "A suspended primary that can't go on is killed: a clean stop would run queued statements.",
+        why:
+            "A suspended primary that can't resume is killed, because a clean shutdown would run "
+            + "queued statements.",
         applies: { $0.isSuspended && $0.reasonNotToWake != nil },
         action: { .kill("it is suspended, and \($0.reasonNotToWake ?? "")") })
 
     static let suspendedCampaign = Rule(
-        name: "suspended-campaign", why: "Only a later term can prove that no other member was promoted.",
+        name: "suspended-campaign",
+        why: "A suspended primary must win a new election to prove that no other member was promoted.",
         applies: { $0.isSuspended && ($0.isLeader ? $0.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
         action: { _ in .campaign })
 
     static let suspendedResume = Rule(
         name: "suspended-resume",
-        why: "A leader has every committed change, and none of them has replaced this primary.",
+        why: "This member was elected again and no other was promoted meanwhile, so it continues as primary.",
         applies: { $0.isSuspended && $0.raft.canPropose && !$0.holdsPrimacy },
         action: { .resume($0.documentWithEpoch()) })
 
     static let wake = Rule(
-        name: "wake", why: "A later term has confirmed this primary, so its processes run again.",
+        name: "wake",
+        why: "A new election has confirmed this primary, so its suspended processes are resumed.",
         applies: { $0.isSuspended && $0.holdsPrimacy && $0.leaseAhead }, action: { _ in .arm })
 
     static let suspended = Rule(
-        name: "suspended", why: "The lease has ended, so no process of Postgres runs until it is regained.",
+        name: "suspended",
+        why: "The lease has expired, so all Postgres processes are suspended until the lease is regained.",
         remedy: "bring back a majority of the voters", applies: { $0.suspendedUntil != nil },
         action: { _ in .wait("Postgres is suspended until a majority of the voters confirms this primary") })
 }
@@ -64,7 +69,7 @@ extension Node {
 
     fileprivate var reasonNotToWake: String? {
         guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
-        else { return "\(me) is no longer the primary on record" }
+        else { return "\(me) is no longer the cluster's primary" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
         if isStopping || jobs.foreground != nil { return "it is to be stopped" }
         if view.isDemoting { return "the cluster is demoted" }
@@ -97,7 +102,9 @@ extension Node {
     mutating func woke(after deadline: Instant) {
         fence.woke(at: now)
         readiness.postgresWoke(at: now)
-        record(.woken, .notice, "Postgres on \(me) runs again after \((now - deadline).milliseconds) ms")
+        record(
+            .woken, .notice,
+            "Postgres on \(me) runs again after being suspended for \((now - deadline).milliseconds) ms")
     }
 
     /// Whether the report only shows that Postgres was suspended.

@@ -15,7 +15,7 @@ public struct FullDisk: Hashable, Codable, Sendable, CustomStringConvertible {
 extension Rule {
     static let makeRoom = Rule(
         name: "make-room",
-        why: "A disk is filling: the agent frees what it can do without, and finds what grows.",
+        why: "A disk is filling: the agent frees the space that it can, and finds out what is growing.",
         applies: { node in
             node.space.isRoundDue(endsWriters: node.endsWriters, at: node.now) && node.jobs.checkpoint == nil
                 && (node.isOpen || node.isStreaming || node.isStandbyOutOfRoom)
@@ -34,7 +34,9 @@ extension Rule {
 
     static let limitWrites = Rule(
         name: "limit-writes",
-        why: "Postgres would stop on a full disk, on every member, so applications may only read until then.",
+        why:
+            "A full disk would stop Postgres on every member, so applications may only read while a disk is "
+            + "nearly full.",
         applies: { $0.writesAsPrimary && $0.wantedFullDisk != $0.document?.fullDisk },
         action: { node in
             guard var document = node.document else { return .wait(nil) }

@@ -55,11 +55,13 @@ extension Node {
         guard hasMetLoop, let primaryFault = health.primaryFault else { return nil }
         if primaryFault.kind == PrimaryFault.Kind.signal.rawValue {
             return "the postmaster was killed or stopped by a signal on \(primaryFault.count) primaries in a "
-                + "row: find what sends it (dmesg, cron, monitoring)"
+                + "row: find what sends the signal (dmesg, cron, monitoring)"
         }
         let what = primaryFault.kind == PrimaryFault.Kind.hang.rawValue ? "hung" : "crashed"
-        return "Postgres \(what) on \(primaryFault.count) primaries in a row, so \(me) keeps the role: "
-            + "find the cause in the server log; `matriarch switchover` still works"
+        return
+            "Postgres \(what) on \(primaryFault.count) primaries in a row, so \(me) stays primary instead "
+            + "of failing over again: find the cause in the server log; "
+            + "`matriarch switchover` still works"
     }
 
     /// Called before each decision.

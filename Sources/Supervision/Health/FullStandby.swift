@@ -36,7 +36,9 @@ extension Rule {
         why: "A standby that can't run on its full disk is cloned again once the primary's data would fit.",
         applies: { $0.asksToCloneForRoom && $0.isNextToClone },
         action: {
-            .giveUp($0.cloningRecord, "its disk is too full to replay WAL, and the primary's data fits there")
+            .giveUp(
+                $0.cloningRecord,
+                "its disk is too full to replay WAL, and a new clone of the primary fits on that disk")
         })
 
     static let weighClone = Rule(

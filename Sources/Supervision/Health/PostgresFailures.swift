@@ -32,7 +32,7 @@ extension Node {
     /// The remedy to append to a message about broken data; empty when there is no primary to clone from.
     var reinitAdvice: String {
         guard let primary = openPrimary, primary != me else { return "" }
-        return "; fix that, or clone the data again: `matriarch reinit \(me)`"
+        return "; fix the cause, or clone the data again: `matriarch reinit \(me)`"
     }
 
     /// The message about cluster settings that Postgres failed to start with; nil when there are none.

@@ -6,13 +6,17 @@ import Consensus
 extension Rule {
     static let giveWay = Rule(
         name: "give-way",
-        why: "A new primary serves first the synchronous standbys that its clients wait for.",
-        applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to open") })
+        why:
+            "This member waits, so that the new primary can first serve the synchronous standbys that "
+            + "commits need.",
+        applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to accept writes") })
 
     static let deferStart = Rule(
         name: "defer-start",
-        why: "The former primary starts as a standby when its successor, which does not need it, is open.",
-        applies: { $0.defersStart }, action: { _ in .wait("the new primary is about to open") })
+        why:
+            "The former primary is not needed yet, so it starts as a standby only once the new "
+            + "primary accepts writes.",
+        applies: { $0.defersStart }, action: { _ in .wait("the new primary is about to accept writes") })
 }
 
 extension Node {

@@ -15,7 +15,9 @@ extension Node {
         alarms.primaryOpened()
         // The primary opens anyway: if it is alone, or all members run that release, no other could lead.
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
-            record(.unpromotable, .warning, "\(me) leads, and could not take over again: \(why)")
+            record(
+                .unpromotable, .warning,
+                "\(me) is the primary now, but could not be promoted again in a later failover: \(why)")
         }
         drive(.beat)
     }
@@ -81,7 +83,7 @@ extension Node {
             }) == true
         else { return }
         leadership?.primary.followed(at: now)
-        var event = newEvent(.followed, .info, "the first standby follows \(me)")
+        var event = newEvent(.followed, .info, "the first standby is streaming from \(me)")
         event.phases = [.init(name: "followed", milliseconds: Double((now - opened).nanoseconds) / 1_000_000)]
         emit(.record(event))
     }
@@ -96,11 +98,13 @@ extension Node {
             return "Postgres is being configured as primary"
         }
         let standbys = syncSet.members.filter { $0 != me }.map(\.name).joined(separator: ", ")
-        return "\(syncSet.acknowledgements) of the standbys \(standbys) must first confirm all of its WAL"
+        return
+            "\(syncSet.acknowledgements) of the standbys \(standbys) must first confirm that they have all "
+            + "of the primary's WAL"
     }
 
     mutating func resumeAsPrimary(by document: ClusterDocument) -> Bool {
-        guard propose(document, "\(me) goes on as primary in term \(raft.term)") else { return false }
+        guard propose(document, "\(me) continues as primary in term \(raft.term)") else { return false }
         leadership?.primary.resumed()
         return true
     }

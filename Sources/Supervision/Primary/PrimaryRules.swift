@@ -9,7 +9,9 @@ extension Rule {
 
     static let resume = Rule(
         name: "resume",
-        why: "Postgres kept running and no other member led, so the primary continues in the new term.",
+        why:
+            "Postgres kept running and no other member became leader, so the primary continues in "
+            + "the new term.",
         applies: { $0.canResume },
         action: { node in
             .resume(node.documentWithEpoch())
@@ -46,7 +48,7 @@ extension Rule {
         },
         action: { node in
             let names = node.unwarnedProxies.map(\.name).joined(separator: ", ")
-            return .wait("the proxy on \(names) may still route clients here")
+            return .wait("the proxy on \(names) may still route clients to \(node.me)")
         })
 
     static let startPrimary = Rule(
@@ -65,17 +67,21 @@ extension Rule {
 
     static let abandonRecovery = Rule(
         name: "abandon-recovery",
-        why: "A standby has replayed its WAL before the primary's crash recovery is over, so it takes over.",
+        why:
+            "A standby finished replaying its WAL while the primary is still in crash recovery, so the "
+            + "standby takes over.",
         applies: { $0.isOutrunInRecovery },
         action: { node in
-            let reason = "\(node.restartCandidate?.name ?? "a standby") can write sooner"
+            let reason = "\(node.restartCandidate?.name ?? "a standby") can accept writes sooner"
             // A start that finds Postgres dead would look for the cause in its settings.
             return node.jobs.foreground == nil ? .kill(reason) : .cancelOrder(reason)
         })
 
     static let abandonOrphans = Rule(
         name: "abandon-orphans",
-        why: "Hundreds of backends outlive a killed postmaster for seconds, and no successor need wait.",
+        why:
+            "Backends can outlive a killed postmaster by seconds. They are killed, so that the failover "
+            + "need not wait.",
         applies: { node in
             node.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
                 && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
@@ -85,7 +91,7 @@ extension Rule {
     static let awaitPrimary = Rule(
         name: "await-primary",
         why: "Postgres must finish starting, crash recovery included, before it accepts writes.",
-        remedy: "read the server log there: it shows the recovery's progress or its error",
+        remedy: "read the server log on that member: it shows the recovery's progress or its error",
         applies: { $0.holdsPrimacy && !$0.switchover.isRunning && $0.postgres.state != .primary },
         action: { node in
             .wait(
@@ -108,7 +114,7 @@ extension Rule {
 
     static let intentPrimary = Rule(
         name: "intent-primary",
-        why: "After a restart the agent must know that this primary was already open to clients.",
+        why: "After a restart the agent must know that this primary was already accepting clients.",
         applies: { $0.isOpen && $0.store.data.intent != .primary(epoch: $0.raft.term) },
         action: { node in
             var record = node.store.data
@@ -131,8 +137,8 @@ extension Rule {
     static let primary = Rule(
         name: "primary", why: "This member holds the lease and runs Postgres as the primary.",
         remedy:
-            "fix the error that Postgres reports there (psql on its postgres_port), or bring back the "
-            + "standbys that it waits for; the agent retries by itself",
+            "fix the error that Postgres reports on that member (connect with psql to its postgres_port), "
+            + "or bring back the standbys that it waits for; the agent retries by itself",
         applies: { $0.holdsPrimacy }, action: { _ in .wait(nil) })
 }
 

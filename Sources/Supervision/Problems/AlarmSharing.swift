@@ -27,7 +27,7 @@ extension Node {
         for heard in peers.reports where document.member(heard.member) == nil {
             for key in heard.report.raised ?? [] {
                 var event = newEvent(
-                    .resolved, .notice, "\(heard.member) was removed, with its alarm \(key.kind)")
+                    .resolved, .notice, "\(heard.member) was removed, so its alarm \(key.kind) is cleared")
                 event.alarm = key
                 emit(.record(event))
             }

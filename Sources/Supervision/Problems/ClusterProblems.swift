@@ -49,7 +49,7 @@ extension StatusReport {
             return .alarm(
                 .noWrites,
                 "this node has no cluster yet, so clients can't write" + (reason.map { ": \($0)" } ?? ""),
-                remedy: "start the other nodes, and fix the connections that `matriarch doctor` names",
+                remedy: "start the other nodes, and fix the connections that `matriarch doctor` reports",
                 after: nil)
         }
         let why = blockages?.first.map { ": \($0.reason)" } ?? ""
@@ -89,8 +89,8 @@ extension StatusReport {
         let (record, test, create) = (backup.record, backup.verification, "matriarch backup create")
         let all: [(ProblemKind, cause: String?, remedy: String)] = [
             (.archiveGap, record?.gap, "\(create), unless `matriarch backup list` shows one running"),
-            (.backupDamaged, record?.damage, "repair what `matriarch checks` names, then: \(create)"),
-            (.backupFails, record?.failure, "repair what the error names, then: \(create)"),
+            (.backupDamaged, record?.damage, "fix what `matriarch checks` reports, then: \(create)"),
+            (.backupFails, record?.failure, "fix the reported error, then: \(create)"),
             (.backupOld, record?.overdue, create),
             (
                 .verifyFails, test?.failure.map { "the restore test on \(test?.member ?? "") failed: \($0)" },
@@ -115,14 +115,20 @@ extension StatusReport {
                 Problem(
                     .warning, .fewVoters,
                     "the cluster has no automatic failover with \(voters) voter\(voters == 1 ? "" : "s")",
-                    remedy: "add members until three vote; one may be a witness (node_kind = 'witness')"))
+                    remedy:
+                        "add members until there are three voters; one may be a witness "
+                        + "(node_kind = 'witness')"
+                ))
         }
         found += wantedRegions.map { region, members in
             Problem(
                 .note, .regionDiffers, part: region,
                 "primary_region = '\(region)' on \(members.joined(separator: ", ")) has no effect: the "
-                    + "cluster has \(primaryRegion ?? "none")",
-                remedy: "matriarch region move \(region), or set '\(primaryRegion ?? "")' there")
+                    + "cluster's primary region is \(primaryRegion ?? "none")",
+                remedy:
+                    "matriarch region move \(region), or set primary_region = '\(primaryRegion ?? "")' on "
+                    + "those members"
+            )
         }
         return found + Self.difference("PostgreSQL", members.compactMap { $0.version })
             + Self.difference("matriarchd", members.compactMap { $0.agentVersion })
@@ -130,7 +136,13 @@ extension StatusReport {
 
     private static func difference(_ program: String, _ versions: [String]) -> [Problem] {
         guard versions.contains(where: { $0 != versions[0] }) else { return [] }
-        let cause = "\(program) differs: \(Set(versions).sorted().joined(separator: ", "))"
-        return [Problem(.note, .versionsDiffer, part: program, cause, remedy: "upgrade the older ones")]
+        let cause =
+            "the members run different versions of \(program): "
+            + "\(Set(versions).sorted().joined(separator: ", "))"
+        return [
+            Problem(
+                .note, .versionsDiffer, part: program, cause,
+                remedy: "upgrade the members that run an older version")
+        ]
     }
 }

@@ -11,30 +11,31 @@ extension Node {
         func add(_ kind: ProblemKind, _ cause: String?, _ remedy: @autoclosure () -> String) {
             if let cause { found.append(.alarm(kind, of: me.name, "\(me): \(cause)", remedy: remedy())) }
         }
-        let log = "repair what the error names; `journalctl -u matriarch-guard` there has the server log"
+        let log = "fix the reported error; for the server log, run `journalctl -u matriarch-guard` on \(me)"
         let room = Finding.fullDiskRemedy
         add(
             .dataUnusable, foreignSystem ?? postgres.report?.unusable,
             foreignSystem == nil
-                ? "the agent leaves the data alone, and goes on once it is usable\(reinitAdvice)"
+                ? "the agent does not touch the data directory, and continues once it is "
+                    + "usable\(reinitAdvice)"
                 : "move that directory away, or point data_directory elsewhere")
         add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
         add(.diskFilling, diskWarning, room)
         add(.failoverLoop, loopAdvice, "read `journalctl -u matriarch-guard` on the former primaries")
         add(
             .postgresHung, (hang ?? storageHang).map { holdsPrimacy ? "\($0); \(hangOutcome)" : $0 },
-            "check the disk there (dmesg, iostat), and look for processes in state D or T")
+            "check the disk on \(me) (dmesg, iostat), and look for processes in state D or T")
         let isStuck = jobs.failureCount(of: .configure) >= Node.startAttempts
         add(.postgresFails, postgresFailure ?? failedPromotion ?? (isStuck ? openingObstacle : nil), log)
         add(.stateUnwritten, unwrittenReason, "make room in state_directory, or make it writable")
         add(.misconfigured, isAlive ? health.report?.advice : nil, log)
         add(.settingsRefused, settingsRefusal, "matriarch config show")
         add(.workStalled, stalledWork(), "check the disks, the source and the repository")
-        add(.cutOff, missedStream, "`matriarch checks \(me)` has the error")
+        add(.cutOff, missedStream, "`matriarch checks \(me)` shows the error")
         if let refusal = joining.refusal {
             add(
                 .joinRefused, "\(refusal.by) refuses to admit this node: \(refusal.reason)",
-                "correct that, or stop matriarchd there")
+                "fix the cause, or stop matriarchd on \(me)")
             found[found.count - 1].stage = refusal.reason
             if document?.wasRemoved(identity) == true { found[found.count - 1].severity = .warning }
         }
@@ -54,8 +55,9 @@ extension Node {
     private var stalledChecks: Problem? {
         guard readiness.report != nil, !readiness.isProven(at: now), readinessPlan != nil else { return nil }
         return Problem.alarm(
-            .workStalled, of: me.name, part: MemberCheck.readiness, "\(me): its readiness checks do not end",
-            remedy: "look there for a disk or a mount that hangs (dmesg)"
+            .workStalled, of: me.name, part: MemberCheck.readiness,
+            "\(me): its readiness checks do not finish",
+            remedy: "check \(me) for a hung disk or mount (dmesg)"
         ).routine(for: Node.idlenessDelay)
     }
 
@@ -65,8 +67,8 @@ extension Node {
         else { return nil }
         return Problem.alarm(
             .workStalled, of: me.name, part: PlannedWork.stop.rawValue,
-            "\(me): its stop does not end: \(decision.reason ?? postgresCondition)",
-            remedy: "look there for a disk that hangs (dmesg), and for processes in state D"
+            "\(me): its shutdown does not finish: \(decision.reason ?? postgresCondition)",
+            remedy: "check \(me) for a hung disk (dmesg), and for processes in state D"
         ).routine(for: Node.stoppingTime)
     }
 

@@ -47,7 +47,7 @@ extension StatusReport {
             let lines = member.failingLines[check].map { ": \($0)" } ?? ""
             warn(.checkFails, part: check, ": check \(check) fails\(lines)", "checks")
             if check == Supervision.Checks.Name.vm.rawValue, !lines.isEmpty {
-                found[found.count - 1].remedy = "reduce the load there, or enlarge the machine"
+                found[found.count - 1].remedy = "reduce the load on \(name), or enlarge the machine"
             }
         }
         if member.pendingRestart {
@@ -72,7 +72,9 @@ extension StatusReport {
             .warning, .lag, of: member.name, "\(member.name): replication lag is \(lag.byteSize)",
             remedy: unreceived > lag / 2
                 ? "check the standby's disk, and its network to the primary"
-                : "it has received the WAL and is slow to replay it: matriarch explain \(member.name)")
+                : "the standby has received the WAL but is slow to replay it: matriarch explain "
+                    + "\(member.name)"
+        )
     }
 
     private func unfollowedTag(of member: Line) -> Problem? {
@@ -80,10 +82,10 @@ extension StatusReport {
         let why: String
         switch members.first(where: { $0.name == name }) {
         case nil: why = "\(name) is not a member"
-        case _ where name == member.name: why = "it names the member itself"
+        case _ where name == member.name: why = "a member can't replicate from itself"
         case let source? where source.role.isWithoutData: why = "\(name) is a \(source.role.rawValue)"
         case let source? where source.taggedSource != nil:
-            why = "\(name) has such a tag too, and chains are not followed"
+            why = "\(name) has a replicatefrom tag too, and chains of tags are not supported"
         default: return nil
         }
         return Problem(

@@ -82,7 +82,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         switch self {
         case .splitBrain: (.resolved, "\(subject) no longer sees a primary at the other site")
         case .duplicateMachine: (.resolved, "\(subject) no longer reports a copy of a member's machine")
-        case .noQuorum: (.resolved, "\(subject) hears a majority of the voters again")
+        case .noQuorum: (.resolved, "\(subject) reaches a majority of the voters again")
         case .noWrites: (.resolved, "clients can write again")
         case .memberLost, .memberStopped: (.resolved, "\(subject) is back")
         case .diskReadOnly: (.diskWritable, "applications may write again")
@@ -90,18 +90,23 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .diskFilling: (.diskSpaceAgain, "the disks of \(subject) have free space again")
         case .failoverLoop:
             (.failoverLoopOver, "the failover loop on \(subject) is over: failover is back on")
-        case .postgresHung: (.postgresAnswers, "Postgres on \(subject) hangs no more")
+        case .postgresHung: (.postgresAnswers, "Postgres on \(subject) no longer hangs")
         case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
         case .misconfigured:
             (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
         case .sourceFails: (.streamsAgain, "the cluster follows the source again")
-        case .workStalled: (.workGoesOn, "no work stands still on \(subject) any more")
+        case .workStalled: (.workGoesOn, "work on \(subject) is no longer stalled")
         case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
         case .memberDiffers: (.resolved, "\(subject) no longer differs from the primary")
         case .notReady: (.readyAgain, "\(subject) is ready again")
         case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
         case .writesStuck: (.writesAgain, "writes commit again")
-        case .diskSlow: (.diskSlowOver, "a switchover from \(subject) would bring no faster disk")
+        case .diskSlow:
+            (
+                .diskSlowOver,
+                "the WAL disk of \(subject) is no longer much slower than that of a member that "
+                    + "could take over"
+            )
         case .clockDiffers: (.clockAgrees, "the clock of \(subject) is trusted again")
         case .archiveFails: (.archivesAgain, "WAL is archived again")
         case .backupDamaged: (.backupSoundAgain, "the newest backup has no damaged pages")

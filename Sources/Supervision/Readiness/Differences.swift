@@ -33,8 +33,10 @@ extension Node {
             .memberDiffers, of: me.name,
             difference.text(on: me.name, and: "the primary \(primary)")
                 + ", so a rewind is replaced by a full clone, and a major upgrade is refused",
-            remedy: "make a member with the value that you want the primary; then run `matriarch reinit` for "
-                + "each member that still differs, one at a time", after: Node.differenceDelay)
+            remedy:
+                "switch over to a member that has the value you want, unless the primary has it; then run "
+                + "`matriarch reinit` for each member that still differs, one at a time",
+            after: Node.differenceDelay)
     }
 
     /// Some indexes, such as those of pg_trgm, have another layout on another architecture.
@@ -53,7 +55,7 @@ extension Node {
         for member in document.members where member.id != me && isReachable(member.id) {
             guard let difference = differences(of: member.id, from: me).first else { continue }
             return difference.text(on: member.id.name, and: "the primary \(me)")
-                + ": an upgrade needs equal members; `matriarch status` shows how to make them equal"
+                + ": an upgrade needs the same value on all members; `matriarch status` shows how to fix this"
         }
         return nil
     }

@@ -4,7 +4,8 @@ import Consensus
 
 extension Rule {
     static let restartUnready = Rule(
-        name: "restart-unready", why: "A standby is restarted when that makes it ready again.",
+        name: "restart-unready",
+        why: "A standby that is not ready is restarted if a restart fixes the problem.",
         applies: { $0.mayRestartUnready }, action: { _ in .restartToRepair })
 
     static let leaveUnready = Rule(

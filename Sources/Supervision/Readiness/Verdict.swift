@@ -89,7 +89,9 @@ extension Node {
         ReadinessFault(
             .replication,
             "\(member) can't open a replication connection to \(failed.member): \(failed.error)",
-            remedy: "let \(member) reach postgres_port on \(failed.member); the server log there may say more"
+            remedy:
+                "let \(member) reach postgres_port on \(failed.member); the server log on \(failed.member) "
+                + "may have details"
         )
     }
 

@@ -50,11 +50,14 @@ extension Node {
 
     var replayFault: ReadinessFault? {
         guard replay.isTooSlow(at: now), let replayText else { return nil }
-        let verdict = replay.expected == nil ? "and replay stands still" : "more than maximum_replay_time"
+        let verdict =
+            replay.expected == nil ? "and replay makes no progress" : "more than maximum_replay_time"
         var fault = ReadinessFault(
             .replay, "\(replayText), \(verdict)",
             remedy:
-                "end a query that `matriarch doctor` names; otherwise write less, or give it a faster disk")
+                "terminate any blocking query that `matriarch doctor` reports; otherwise reduce the write "
+                + "load, or give the standby a faster disk"
+        )
         fault.reasonCode = .temporary
         return fault
     }

@@ -91,7 +91,7 @@ public struct Checks: Hashable, Sendable {
 
     public func machine(at now: Instant) -> [CheckLine] {
         guard let sample = fresh(at: now) else {
-            return [CheckLine("machine", "it has not been measured lately", isPassing: false)]
+            return [CheckLine("machine", "no recent measurement is available", isPassing: false)]
         }
         return sample.machine
     }
@@ -99,7 +99,7 @@ public struct Checks: Hashable, Sendable {
     public func postgres(at now: Instant) -> [CheckLine] {
         let sampled =
             fresh(at: now)?.postgres
-            ?? [CheckLine("connections", "they have not been counted lately", isPassing: false)]
+            ?? [CheckLine("connections", "no recent count is available", isPassing: false)]
         switch role {
         case .witness, .proxy: return [CheckLine("postgres", "a \(role.rawValue) holds no data")]
         case .none:
@@ -133,7 +133,7 @@ public struct Checks: Hashable, Sendable {
     private var locks: CheckLine {
         isOpen
             ? CheckLine("cluster-locks", "No active locks detected")
-            : CheckLine("cluster-locks", "clients are kept out", isPassing: false)
+            : CheckLine("cluster-locks", "client connections are not accepted", isPassing: false)
     }
 
     private func fresh(at now: Instant) -> CheckSample? {

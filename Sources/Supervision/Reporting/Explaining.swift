@@ -15,7 +15,7 @@ extension Node {
         told.members = document.members.map { candidate($0, document) }
         for index in told.members.indices where view.refusesWrites {
             told.members[index].canLead = false
-            told.members[index].reasons = ["none is promoted before `matriarch cluster promote`"]
+            told.members[index].reasons = ["no member is promoted before `matriarch cluster promote`"]
         }
         if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
         return told
@@ -43,7 +43,7 @@ extension Node {
             reasons.append(
                 document.isFirst(lineage)
                     ? "\(primary.member) bootstrapped the cluster \(since)"
-                    : "\(lineage.member) was promoted \(since), which opened timeline \(lineage.timeline)")
+                    : "\(lineage.member) was promoted \(since), which started timeline \(lineage.timeline)")
         }
         let voters = document.voters.all.map(\.name).joined(separator: ", ")
         let left = status.leaseLeftMilliseconds.map { ", \($0 / 1000).\($0 % 1000 / 100) s are left" } ?? ""
@@ -64,7 +64,7 @@ extension Node {
         var line = Explanation.Candidate(
             name: member.id.name, canLead: obstacles.isEmpty, reasons: obstacles)
         if obstacles.isEmpty {
-            line.reasons = [isPrimary ? "it leads" : merits(of: member, report)]
+            line.reasons = [isPrimary ? "it is the primary" : merits(of: member, report)]
         }
         guard member.id == me || isReachable(member.id), let report else { return line }
         line.reasons += (report.notReady ?? []).map(\.explained)
@@ -81,8 +81,8 @@ extension Node {
     }
 
     private func merits(of member: Member, _ report: MemberReport?) -> String {
-        var merits = ["it votes"]
-        if report?.streaming == true { merits.append("streams") }
+        var merits = ["it is a voter"]
+        if report?.streaming == true { merits.append("is streaming") }
         if let theirs = report?.replayed ?? report?.position?.lsn, let newest = peers.lastPrimary {
             let lag = theirs.behind(newest.lsn)
             merits.append(lag == 0 ? "has no lag" : "is \(lag.byteSize) behind")
@@ -99,7 +99,11 @@ extension Node {
         }
         if let primary = status.primary {
             if let bar = readinessFault(of: MemberID(primary)), bar.barsClients == true {
-                return [.init(reason: "\(primary) lets no client in: \(bar.reason)", remedy: bar.remedy)]
+                return [
+                    .init(
+                        reason: "\(primary) refuses all client connections: \(bar.reason)", remedy: bar.remedy
+                    )
+                ]
             }
             let line = status.members.first { $0.name == primary }
             let cause = line?.found.folded().first { root in
@@ -137,16 +141,17 @@ extension Node {
         if rule === Rule.awaitFreeze, document.members.allSatisfy({ isReachable($0.id) }) {
             remedy =
                 "all members are reachable: fix the Postgres errors that they report; their "
-                + "server logs say more"
+                + "server logs have details"
         }
-        return .init(reason: "\(leader) leads and is not open yet: \(reason)", remedy: remedy)
+        return .init(
+            reason: "\(leader) is the leader but does not accept writes yet: \(reason)", remedy: remedy)
     }
 
     private func failedMembers(_ status: StatusReport) -> [Explanation.Blockage] {
         status.members.filter { $0.state == .failed }.map { member in
             .init(
                 reason: "\(member.name): \(member.reason ?? "it has failed")",
-                remedy: "fix that on \(member.name); its agent then continues by itself")
+                remedy: "fix the error on \(member.name); its agent then continues by itself")
         }
     }
 
@@ -156,11 +161,13 @@ extension Node {
         }
         let silent = document.voters.all.filter { !isReachable($0) }
         let list = silent.map { member in
-            guard let heard = report(of: member) else { return "\(member) (not heard since this start)" }
+            guard let heard = report(of: member) else {
+                return "\(member) (no contact since this agent started)"
+            }
             return "\(member) (last heard \((now - heard.at).milliseconds / 1000) s ago)"
         }.joined(separator: ", ")
         return .init(
-            reason: "\(me) hears no majority of the voters; silent: \(list)",
+            reason: "\(me) can't reach a majority of the voters; no answer from: \(list)",
             remedy: "bring one of them back, or repair the network to it; writes then resume by themselves"
                 + (raft.isForsaken ? ". If they are gone for good: `matriarch quorum force`" : ""))
     }
@@ -205,7 +212,7 @@ extension Node {
         // again.
         let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
         let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }
-        let which = fatal == next ? "one more loss" : "the loss of \(Node.either(fatal))"
+        let which = fatal == next ? "losing one more member" : "the loss of \(Node.either(fatal))"
         let then = fatal.isEmpty ? "the cluster survives one more loss" : "\(which) stops writes"
         var loss = Explanation.Loss(
             lost: members.map(\.name), outcome: .writesGoOn, successors: [], bearsAnother: fatal.isEmpty,
@@ -213,7 +220,7 @@ extension Node {
         switch outlook {
         case .goesOn(let pause):
             let wait = pause == .zero ? "" : " after \(pause.milliseconds / 1000) s"
-            loss.text = "writes go on\(wait); after that \(then)"
+            loss.text = "writes continue\(wait); after that \(then)"
         case .takeover(let successors):
             loss.outcome = .takeover
             loss.successors = successors.map(\.name)

@@ -68,7 +68,7 @@ extension Node {
             (unproven, passed) = (unproven + passed.map { ($0.0, "the last result is too old") }, [])
         }
         unproven += (readiness.found ?? []).filter(isEverybodys).map {
-            ($0.check, "no other member does better: \($0.reason)")
+            ($0.check, "no other member passes this check either: \($0.reason)")
         }
         if let why = settings.unproven { unproven.append((ReadinessCheck.settings.rawValue, why)) }
         func listed(_ lines: [(String, String)], isProven: Bool) -> [MemberCheck] {
@@ -103,7 +103,7 @@ extension MemberReport {
         {
             faults.append(idleness)
         } else if isProven == false {
-            let reason = "the readiness of \(member) has not been tried since Postgres or the agent started"
+            let reason = "the readiness of \(member) has not been checked since Postgres or the agent started"
             faults.append(ReadinessFault(.pending, reason, remedy: "`matriarch checks \(member) --now`"))
         }
         return faults

@@ -8,9 +8,9 @@ extension Node {
             announcer.changed(promotionObstacle: standbyObstacle)
         else { return }
         if let why = standbyObstacle {
-            record(.unpromotable, .warning, "\(me) could not take over: \(why)")
+            record(.unpromotable, .warning, "\(me) would not be able to take over in a failover: \(why)")
         } else {
-            record(.promotable, .notice, "\(me) could take over again")
+            record(.promotable, .notice, "\(me) is able to take over in a failover again")
         }
     }
 

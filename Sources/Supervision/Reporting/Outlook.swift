@@ -22,7 +22,7 @@ extension Node {
         guard document.voters.isMajority(isLeft) else {
             let voters = document.voters.all
             let left = voters.count(where: isLeft)
-            return .stops("\(left) of \(voters.count) voters would be left, which is no majority")
+            return .stops("\(left) of \(voters.count) voters would be left, which is not a majority")
         }
         if let primary = openPrimary, isLeft(primary) {
             let syncMembers = syncMembers(beside: primary, isLeft)
@@ -35,7 +35,7 @@ extension Node {
         let (successors, obstacle) = successors(isLeft)
         guard let first = successors.first else { return .stops(obstacle ?? "no member may lead") }
         if let bar = readinessFault(of: first), bar.barsClients == true {
-            return .stops("\(first) would be promoted, but lets no client in: \(bar.reason)")
+            return .stops("\(first) would be promoted, but refuses all client connections: \(bar.reason)")
         }
         let followers = syncMembers(beside: first) { isLeft($0) && canStream($0, from: first) }
         if followers < document.leastAcknowledgements { return .stops(Node.strictness) }
@@ -97,7 +97,7 @@ extension Node {
             term: raft.term, verdict: verdict, dataState: report.dataState, unpromotable: report.unfit,
             isLastPrimary: false, lastPrimary: peers.lastPrimary)
         if report.dataState == .valid, let end = report.endInFiles {
-            answer.verdict = .pending(report.reason ?? "it replays its WAL")
+            answer.verdict = .pending(report.reason ?? "it is replaying its WAL")
             answer.stillReplays(upTo: end)
         }
         return answer

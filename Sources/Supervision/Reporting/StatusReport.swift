@@ -284,7 +284,7 @@ extension StatusReport {
             return "the source \(source.address) can't be followed: \(failure)"
         }
         let lag = source.lagBytes.map { ", \($0.byteSize) behind" } ?? ""
-        let verb = source.streaming ? "follows" : "does not stream yet from"
+        let verb = source.streaming ? "follows" : "is not yet streaming from"
         return "\(leader) \(verb) the source \(source.address)\(lag)"
     }
 

@@ -41,7 +41,9 @@ extension Node {
                     isSwitchover: drainsUntil != nil)
             }
         }
-        if holdsPrimacy || switchover.isRunning { return .hold(reason: "the primary is not open") }
+        if holdsPrimacy || switchover.isRunning {
+            return .hold(reason: "the primary is not accepting clients")
+        }
         guard let awaited = awaitedPrimary else { return routeElsewhere() }
         // The route that the previous agent gave the proxy holds until it expires, and no longer.
         guard let heard = peers.beacon else { return nil }
@@ -91,7 +93,9 @@ extension Node {
         var until = heard.at + lease + max(lease, document?.sessionGrace ?? lease)
         let drain = peers.beacon?.beacon.drainMilliseconds
         if let newest = peers.beacon, let drain { until = newest.at + .milliseconds(drain) }
-        guard now < until else { return .hold(reason: "the primary has not been heard for two leases") }
+        guard now < until else {
+            return .hold(reason: "there has been no contact with the primary for two lease periods")
+        }
         return .stay(
             epoch: epoch, host: target.address, port: target.postgresPort, until: until,
             isSwitchover: drain != nil)

@@ -63,7 +63,7 @@ extension Node {
     mutating func takeForwarded(_ command: Command, id: UInt64, from sender: Sender, on channel: Channel?) {
         guard let channel else { return }
         if command.route == .member(me) { return takeRestart(.forwarded(id, channel)) }
-        var verdict = CommandAnswer.tryAgain("\(me) does not lead")
+        var verdict = CommandAnswer.tryAgain("\(me) is not the leader")
         if isLeader, command.route == .leader { verdict = judge(command) }
         send(.commandAnswer(id: id, verdict), to: .channel(channel))
     }

@@ -41,12 +41,12 @@ extension Node {
         if isStopping { return "the node is being stopped" }
         if switchover.isRunning || isSwitchoverPending { return "a switchover is under way" }
         if view.upgrade?.phase.isUndecided == true || isHeldForUpgrade { return "an upgrade is under way" }
-        if !isAlive { return "it does not run" }
+        if !isAlive { return "it is not running" }
         if isReplayPaused { return PostgresReport.replayPaused }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
         if isLeader, !view.followsSource {
-            return isOpen || isClosedForRestart ? nil : "it is not open as primary yet"
+            return isOpen || isClosedForRestart ? nil : "it does not accept writes as primary yet"
         }
         return postgres.state == .standby ? nil : "it is \(postgres.state.rawValue)"
     }
@@ -68,7 +68,7 @@ extension Node {
         requests.restartAnswered()
         let why = decision.reason ?? decision.rule
         reply(
-            .tryAgain("\(me)'s Postgres is not back: \(why)"), to: restart.asker)
+            .tryAgain("\(me)'s Postgres is not back up after the restart: \(why)"), to: restart.asker)
     }
 
     private mutating func reply(_ verdict: CommandAnswer, to asker: Requests.Restart.Asker) {

@@ -18,7 +18,7 @@ extension Rule {
             guard node.raft.canPropose else { return .wait("a change of the cluster is being committed") }
             if document.switchover != nil {
                 document.switchover = nil
-                return .propose(document, "an unfinished switchover is dropped")
+                return .propose(document, "an unfinished switchover is cancelled")
             }
             document.switchover = SwitchoverIntent(
                 target: target, from: node.me, term: node.raft.term, reason: "stop")

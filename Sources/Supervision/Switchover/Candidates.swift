@@ -105,6 +105,6 @@ extension Node {
         if able.contains(where: canLeadOn) { return "the switchover did not happen in time" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
-        return "the other voters that can be reached (\(names)) are no majority"
+        return "the other voters that can be reached (\(names)) are not a majority"
     }
 }

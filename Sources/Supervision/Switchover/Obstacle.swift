@@ -51,8 +51,8 @@ struct Obstacle: Sendable {
         },
         Obstacle { _, member, document in
             if member.region == document.primaryRegion { return nil }
-            return "\(member.id) is in region \(member.region), leaders come from "
-                + "\(document.primaryRegion) only"
+            return "\(member.id) is in region \(member.region), but the primary must be in region "
+                + "\(document.primaryRegion)"
         },
         Obstacle { _, member, _ in
             guard member.neverLeads, member.kind != .witness else { return nil }
@@ -93,7 +93,9 @@ struct Obstacle: Sendable {
                 node.freshReport(of: member.id)?.dataState == .valid, !document.bars(member)
             else { return nil }
             if document.isSpareInZone(member) {
-                return "\(member.id) is not a synchronous standby, so that commits reach another zone"
+                return
+                    "\(member.id) is not a synchronous standby, because commits must reach a standby "
+                    + "in another zone"
             }
             return "\(member.id) is not a synchronous standby yet: acknowledged writes could be lost"
         }.passing { _, member, document in !member.tags.contains("nosync") && !document.isSpareInZone(member)

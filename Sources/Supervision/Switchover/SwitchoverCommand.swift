@@ -45,7 +45,8 @@ extension Node {
             wanted ?? ready.first { slotsLeft(behindBy: $0) == nil } ?? ready.first ?? candidates.first ?? me
         if let why = refusal(of: target, unlessVoter: false, in: region) {
             let home = document.member(target)?.region ?? region
-            let way = home == region ? "" : ": `matriarch region move \(home)` takes the leadership there"
+            let way =
+                home == region ? "" : ": `matriarch region move \(home)` moves the primary to that region"
             return isAboutToBeAble(target, in: region) ? .tryAgain(why) : .refused(why + way)
         }
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
@@ -65,7 +66,7 @@ extension Node {
 
     private func steps(to target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
         let isMoving = document.member(target)?.region != document.primaryRegion
-        var steps = ["checkpoint on \(me), clients go on writing"]
+        var steps = ["checkpoint on \(me), while clients continue to write"]
         if isMoving, document.durability.isQuorum {
             steps.insert("commits on \(me) wait for standbys in the region of \(target)", at: 0)
         }
@@ -74,7 +75,7 @@ extension Node {
             "hold new clients, stop Postgres on \(me)",
             "\(target) stops replication on the standbys, compares their WAL positions and is promoted"
                 + " on timeline \(document.maximumTimeline + 1)",
-            "the others follow \(target); \(me) comes back as a standby",
+            "the other standbys follow \(target); \(me) comes back as a standby",
         ]
         let copies = document.members.filter { member in
             isReachable(member.id)
@@ -86,7 +87,9 @@ extension Node {
         let changes = differences(of: target, from: me).map { $0.text(on: target.name, and: me.name) }
         return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
             + ([reindexing].compactMap { $0 } + changes).map(AnswerLine.warning)
-            + copies.map { .warning("\($0.id) must begin its copy anew if it reads from \(me) or \(target)") }
+            + copies.map {
+                .warning("\($0.id) must restart its clone or rewind if it is copying from \(me) or \(target)")
+            }
     }
 
     /// Calls a switchover off. The rules then return a lent vote and restore the synchronous set.
@@ -96,7 +99,8 @@ extension Node {
         }
         if switchover.isClosed {
             return CommandAnswer(
-                verdict: .refused, reason: "\(me) takes no writes any more: the switchover can't be aborted"
+                verdict: .refused,
+                reason: "\(me) has already stopped accepting writes: the switchover can't be aborted"
             )
         }
         guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
@@ -114,7 +118,8 @@ extension Node {
             return nil
         }
         return "\(target) has \(left.byteSize) left to replay, more than maximum_lag_on_failover "
-            + "(\(document.maximumLagOnFailover.byteSize)): clients could not write meanwhile"
+            + "(\(document.maximumLagOnFailover.byteSize)): clients would be unable to write "
+            + "during that replay"
     }
 
     /// The primary's own view counts too: under load, a report that is a second old is far behind.
@@ -126,7 +131,9 @@ extension Node {
     }
 
     private func switchoverBlocked(_ document: ClusterDocument) -> String? {
-        if !writesAsPrimary || !isOpen { return "\(me) is not open as primary yet (rule \(decision.rule))" }
+        if !writesAsPrimary || !isOpen {
+            return "\(me) does not accept writes as primary yet (rule \(decision.rule))"
+        }
         if switchover.isRunning || document.switchover != nil { return "a switchover is under way" }
         if document.isUpgradeUndecided { return "an upgrade is under way" }
         if isDocumentChanging(document) { return "another change of the cluster is being committed" }

@@ -2,7 +2,8 @@ import Consensus
 
 extension Rule {
     static let switchoverListSlots = Rule(
-        name: "switchover-list-slots", why: "A logical slot may have been created a moment ago.",
+        name: "switchover-list-slots",
+        why: "Logical slots are listed again before a switchover, because one may have just been created.",
         applies: { node in
             guard let run = node.optionalSwitchover, node.slots.listedAt < run.startedAt else {
                 return false
@@ -17,7 +18,8 @@ extension Rule {
         })
 
     static let switchoverWouldLoseSlots = Rule(
-        name: "switchover-would-lose-slots", why: "A switchover by command loses no logical slot.",
+        name: "switchover-would-lose-slots",
+        why: "A switchover that an operator requested is abandoned if it would lose a logical slot.",
         applies: { $0.slotsLostBySwitchover != nil },
         action: { .abandonSwitchover($0.slotsLostBySwitchover ?? "") })
 }
@@ -35,13 +37,13 @@ extension Node {
         guard let theirs = report(of: target)?.report else { return nil }
         if let left = theirs.unprotectedSlots {
             return
-                "\(target) does not carry the logical slots \(left.joined(separator: ", ")) yet: wait, and "
+                "\(target) has no copy of the logical slots \(left.joined(separator: ", ")) yet: wait, and "
                 + "try again"
         }
         guard slots.own?.logical.isEmpty == false, let heard = theirs.heardSlots,
             heard < slots.telling.grownAt
         else { return nil }
-        return "\(target) does not carry the newest logical slots yet: wait, and try again"
+        return "\(target) has no copy of the newest logical slots yet: wait, and try again"
     }
 
     /// A switchover that can still be called off. One for a shutdown or a broken disk goes on regardless.

@@ -14,8 +14,8 @@ extension Rule {
             document.switchover = node.inheritedMove
             return .propose(
                 document,
-                document.switchover.map { "the move to \($0.target) goes on" }
-                    ?? "an unfinished switchover is dropped")
+                document.switchover.map { "the region move to \($0.target) continues" }
+                    ?? "an unfinished switchover is cancelled")
         })
 
     static let switchoverLostTarget = Rule(
@@ -41,7 +41,7 @@ extension Rule {
         })
 
     static let switchoverAwaitCheckpoint = Rule(
-        name: "switchover-await-checkpoint", why: "Clients go on writing until the checkpoint is done.",
+        name: "switchover-await-checkpoint", why: "Clients continue to write until the checkpoint is done.",
         applies: { $0.switchover.run?.phase == .checkpointing },
         action: { node in
             let progress = node.jobs.checkpoint?.progress.map { ": \($0)" } ?? ""
@@ -88,12 +88,14 @@ extension Rule {
 
     static let switchoverKill = Rule(
         name: "switchover-kill",
-        why: "The guard has ended a slow shutdown, and is asked whether any process can still run.",
+        why:
+            "The guard has cut a slow shutdown short, and must confirm that no Postgres process "
+            + "can still run.",
         applies: { node in
             node.switchover.run?.phase == .closed && node.isAlive && node.armedEpoch == nil && !node.isDoomed
                 && !node.isUnkillable
         },
-        action: { _ in .kill("the switchover does not wait for the end of its shutdown") })
+        action: { _ in .kill("its shutdown is too slow, and the switchover does not wait for it") })
 
     static let switchoverStopped = Rule(
         name: "switchover-stopped",

@@ -13,7 +13,9 @@ extension Rule {
             if isMoving, document.durability.isQuorum, !document.hasSyncSetMoved(to: target, from: node.me) {
                 return .wait("waiting for standbys in \(document.wantedRegion) to become synchronous")
             }
-            if let late = node.reconnectingMember { return .wait("waiting for \(late) to stream from here") }
+            if let late = node.reconnectingMember {
+                return .wait("waiting for \(late) to stream from \(node.me)")
+            }
             guard node.hasJustPromised(target), !isMoving || Voters(voters).isMajority(node.hasJustPromised)
             else {
                 return .wait(
@@ -84,10 +86,14 @@ extension Node {
     func loanSteps(_ target: MemberID, _ document: ClusterDocument) -> [String] {
         guard let voters = voters(lendingTo: target, in: document) else { return [] }
         let givers = document.voters.current.filter { !voters.contains($0) }.map(\.name)
-        let line = "\(target) gets the vote of \(givers.joined(separator: ", ")), which it keeps as primary"
+        let line =
+            "\(target) gets the vote of \(givers.joined(separator: ", ")), because only a voter "
+            + "can be primary"
         guard !Voters(voters).isMajority({ $0 != target }) else { return [line] }
         return [
-            line, "until \(target) is primary, no leader can be elected without it: it must not be lost now",
+            line,
+            "until \(target) is primary, no leader can be elected without it: keep \(target) running "
+                + "and reachable",
         ]
     }
 
@@ -126,13 +132,13 @@ extension Node {
         if let home = loan.region, document.voters.isJoint, let region = document.member(loan.target)?.region
         {
             return "there is no leader: the leadership was moving between \(home) and \(region), and a "
-                + "majority of each must agree. It goes on when they reach each other; if one is gone for "
-                + "good, the way out is `matriarch quorum force`"
+                + "majority in each region must agree. The move continues when the regions can reach each "
+                + "other; if one is gone for good, use `matriarch quorum force`"
         }
         guard !document.voters.isMajority({ $0 != loan.target }) else { return nil }
         return
-            "there is no leader, and none can be elected without \(loan.target), which was given the vote "
-            + "for the switchover to it: bring it back; if it is gone for good, the way out is "
+            "there is no leader, and none can be elected without \(loan.target), which was given a vote "
+            + "for a switchover: bring \(loan.target) back; if it is gone for good, run "
             + "`matriarch quorum force` on another member"
     }
 }

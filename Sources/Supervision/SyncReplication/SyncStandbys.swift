@@ -217,7 +217,7 @@ extension Node {
         } else {
             let first = last.mode == durability.mode ? "" : "from now on no acknowledged write is lost: "
             let need = durability.current.acknowledgements
-            record(.durability, .notice, "\(first)commits on \(me) wait for \(need) of \(names)")
+            record(.durability, .notice, "\(first)commits on \(me) wait for \(need) of the standbys \(names)")
         }
     }
 
@@ -225,7 +225,7 @@ extension Node {
         "no synchronous standby answers \(primary): "
             + (document?.leastAcknowledgements == 0
                 ? "commits are not replicated synchronously, and a failover must wait for this member"
-                : "writes wait")
+                : "commits are blocked until one does")
     }
 
     /// The primary of a quorum mode has no synchronous standby.
