@@ -125,8 +125,8 @@ enum ForeignCommandTable {
                 + "cluster to plain Postgres; Matriarch has no DCS to clean up"),
         ForeignCommand(
             "promote-cluster", "demote-cluster",
-            advice: "there are no standby clusters: one cluster spans the regions; use: "
-                + "matriarch region move REGION"),
+            advice: "for a standby cluster, use `matriarch cluster promote` or `matriarch cluster demote`; "
+                + "within one cluster that spans regions, use: matriarch region move REGION"),
     ]
 
     // MARK: repmgr

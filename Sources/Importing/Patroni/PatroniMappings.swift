@@ -102,5 +102,5 @@ enum PatroniMappings {
         KeyMapping(.noCounterpart, "postgresql.basebackup", cloning),
     ]
 
-    static let cloning = "A new standby is always cloned from a member, by pg_basebackup with fixed options."
+    static let cloning = "A new standby is cloned from a member or from a backup, as clone_from says."
 }

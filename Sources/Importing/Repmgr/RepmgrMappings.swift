@@ -50,7 +50,7 @@ enum RepmgrMappings {
             """
             pg_basebackup_options barman_host barman_server barman_config pg_backupapi_host
             pg_backupapi_node_name pg_backupapi_remote_ssh_command pg_backupapi_backup_id
-            """, "A new standby is always cloned from a member, by pg_basebackup with fixed options."),
+            """, "A new standby is cloned from a member or from a backup, as clone_from says."),
         KeyMapping(
             .attention, "tablespace_mapping",
             "A cloned standby has each tablespace at the same path as the server that it was cloned "
