@@ -230,7 +230,7 @@ public struct Node: Sendable {
         }
         record(
             .undecided, .alarm,
-            "the agent's rules do not settle on a decision (last rule: \(decision.rule)); this is a bug")
+            "the agent's rules did not reach a decision (last rule: \(decision.rule)); this is a bug")
     }
 
     private mutating func decide() -> Action {
@@ -328,12 +328,13 @@ public struct Node: Sendable {
         switchover.leadershipChanged()
         // A failover must not wait for the next beat.
         pulse.hurry(now)
-        record(.elected, .notice, "\(me) leads in term \(term)")
+        record(.elected, .notice, "\(me) is the Raft leader in term \(term)")
     }
 
     private mutating func steppedDown(from term: Term, _ reason: Raft<ClusterDocument>.StepDownReason) {
         if leadership != nil || reason != .released {
-            record(.steppedDown, .notice, "\(me) no longer leads term \(term): \(reason.text)")
+            record(
+                .steppedDown, .notice, "\(me) is no longer the Raft leader of term \(term): \(reason.text)")
         }
         if reason == .higherTerm { fence.overthrown(in: term) }
         leadership = nil

@@ -60,7 +60,7 @@ struct Archiving: Sendable {
 extension Rule {
     static let tendArchive = Rule(
         name: "tend-archive",
-        why: "The open primary archives the WAL that former primaries did not, and tells how far that is.",
+        why: "The primary archives the WAL that former primaries left unarchived, and reports its progress.",
         applies: { node in
             guard node.archiving.isOn == true, node.jobs.archive == nil, node.isOpen,
                 !node.switchover.isRunning, let written = node.postgres.report?.position?.lsn

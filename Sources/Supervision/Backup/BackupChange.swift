@@ -30,13 +30,16 @@ extension Node {
         case .policy(let policy?):
             return refusal(of: policy.repository, as: .first, document) ?? olderAgentRefusal(document)
         case .second(let repository?):
-            guard document.backup != nil else { return .refused("the cluster has no first repository") }
+            guard document.backup != nil else {
+                return .refused("a second backup repository needs a first one, and the cluster has none")
+            }
             let older = document.members.first { member in
                 member.kind == .data && report(of: member.id).map { $0.report.isProven == nil } == true
             }
             if let older {
                 return .refused(
-                    "\(older.id) would not write to a second repository: first bring all members to "
+                    "\(older.id) runs a Matriarch version that can't write to a second "
+                        + "repository: first upgrade all members to "
                         + settings.agentVersion)
             }
             return refusal(of: repository, as: .second, document)
@@ -65,7 +68,8 @@ extension Node {
             record(.backup, .notice, "backups go to \(policy.repository.location) (asked by command)")
         case .second(let repository):
             let text = repository.map { "backups also go to \($0.location)" }
-            record(.backup, .notice, "\(text ?? "the second repository is given up") (asked by command)")
+            record(
+                .backup, .notice, "\(text ?? "the second repository is no longer used") (asked by command)")
         case .found(let found, let location):
             let before = document.rank(of: location).flatMap(document.backups)?.record
             let place = document.backups(.second) == nil ? "" : "\(location): "

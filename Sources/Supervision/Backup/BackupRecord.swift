@@ -58,8 +58,9 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public static let (mostForeign, longestSkip) = (32, Timeline(1000))
 
     public static func text(ofForeign timelines: [Timeline]) -> String {
-        "a copy of the cluster has archived timeline \(timelines.map(String.init).joined(separator: ", ")) "
-            + "into the repository. No promotion or restore uses it; start copies with archive_mode = off"
+        "a copy of the cluster has archived timeline "
+            + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. No promotion "
+            + "or restore uses such a timeline; start copies of the cluster with archive_mode = off"
     }
 }
 

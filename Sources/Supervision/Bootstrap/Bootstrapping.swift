@@ -164,21 +164,22 @@ extension Node {
             if missing.isEmpty, grant.proposer == me { return "writing the new cluster to the state file" }
             return grant.proposer == me
                 ? "waiting for \(missing.map(\.name).joined(separator: ", ")) to agree to the new cluster"
-                : "agreed to the cluster that \(grant.proposer) proposes, waiting for it"
+                : "agreed to the cluster that \(grant.proposer) proposes, waiting for its creation"
         }
         if isBesideCluster { return "a cluster exists already: asking to join it" }
         guard let expected = settings.bootstrapExpect else { return "looking for a cluster to join" }
         let (region, home) = (settings.member.region, settings.primaryRegion)
         guard isAtHome else {
             return
-                "this node is in region \(region) and primary_region is \(home): it bootstraps no cluster, "
-                + "and looks for one to join"
+                "this node is in region \(region) and primary_region is \(home): the node does "
+                + "not bootstrap a cluster, and is looking for one to join"
         }
         let founders = foundersKnown(expected)
         if founders.count == expected, proposer(of: founders) == nil {
             return
-                "none of the bootstrap nodes may lead (\(founders.map(\.id.name).joined(separator: ", "))): "
-                + "all are witnesses, or tagged nofailover or priority=0"
+                "none of the bootstrap nodes may become the primary "
+                + "(\(founders.map(\.id.name).joined(separator: ", "))): all are witnesses, or "
+                + "tagged nofailover or priority=0"
         }
         if expected == 1 { return "looking for a cluster to join" }
         return

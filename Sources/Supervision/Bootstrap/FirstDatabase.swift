@@ -25,7 +25,8 @@ extension Rule {
 
     static let foundIntent = Rule(
         name: "found-intent",
-        why: "After a crash this member must know that the data directory is from its own bootstrap.",
+        why: "After a crash this member must know that the data directory comes from its own "
+            + "bootstrap attempt.",
         applies: { $0.isBootstrapLeader && $0.store.data.intent != .founding(attempt: $0.raft.term) },
         action: { node in
             var record = node.store.data

@@ -73,8 +73,8 @@ extension Raft.StepDownReason {
     /// The reason in an event, after the former leader's name.
     var text: String {
         switch self {
-        case .higherTerm: "a later term has begun"
-        case .lostMajority: "no majority of the voters answers"
+        case .higherTerm: "a newer Raft term has begun"
+        case .lostMajority: "it can't reach a majority of the voters"
         case .released: "it released the leadership"
         case .asked: "it stepped down"
         case .notAVoter: "it is no longer a voter"

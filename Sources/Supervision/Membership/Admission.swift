@@ -51,8 +51,8 @@ extension Node {
             document.instance(of: joining.id) != joining.instance,
             document.upgrade?.systems.contains(system) != true
         {
-            return "its data directory belongs to another system (\(system), this cluster's is \(known)): "
-                + "move it away, or point data_directory elsewhere"
+            return "its data directory belongs to another system (\(system), this cluster's is "
+                + "\(known)): move that directory away, or point data_directory elsewhere"
         }
         // After a major upgrade a clone changes the programs, and a running agent names those of its start.
         let isKnown = document.instance(of: joining.id) == joining.instance
@@ -61,28 +61,31 @@ extension Node {
             document.upgrade.map({ !isKnown && theirs != $0.from && theirs != $0.to }) ?? true
         {
             return
-                "it has PostgreSQL \(theirs), this cluster runs \(ours): install postgresql-\(ours) there, "
-                + "and set postgres_bin_directory if it is not the newest"
+                "it has PostgreSQL \(theirs), this cluster runs \(ours): install "
+                + "postgresql-\(ours) on that node, and set postgres_bin_directory if a newer "
+                + "version is also installed"
         }
         if request.knowsSecurity != true, !isKnown {
-            return "its matriarchd is too old: install Matriarch \(settings.agentVersion) there"
+            return "its matriarchd is too old: install Matriarch \(settings.agentVersion) on that node"
         }
         if request.knowsSources != true, document.source != nil {
             return
-                "its matriarchd knows no standby clusters: install Matriarch \(settings.agentVersion) there"
+                "its matriarchd does not support standby clusters: install Matriarch "
+                + "\(settings.agentVersion) on that node"
         }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
-                "it was removed from this cluster. To join again, as a new member: stop matriarchd there, "
-                + "move state.a and state.b out of its state_directory, and start it again"
+                "it was removed from this cluster. To join again, as a new member: stop "
+                + "matriarchd on that node, move state.a and state.b out of its state_directory, "
+                + "and start it again"
         }
         guard let known = document.member(joining.id) else { return lackOfRoom(for: joining, document) }
         if known.instance == joining.instance { return refusalToChange(joining, of: sender) }
         if known.id == me { return "\(me) is the name of the leader: give this node a node_name of its own" }
         guard known.address != joining.address else { return nil }
-        return "the name \(known.id) belongs to the machine at \(known.address): "
-            + "give this one a node_name of its own; if that machine is gone for good, free its name with "
-            + "`matriarch member remove \(known.id)`"
+        return "the name \(known.id) belongs to the machine at \(known.address): give the new node a "
+            + "node_name of its own; if that machine is gone for good, free its name with `matriarch "
+            + "member remove \(known.id)`"
     }
 
     /// The most members of a cluster. Postgres is started with slots and walsenders for this many.
@@ -94,13 +97,14 @@ extension Node {
         if waiting.contains(where: { $0.id == joining.id }) { return nil }
         let members = document.members + waiting
         if members.count >= Node.memberLimit {
-            return "a cluster has \(Node.memberLimit) members at most: `matriarch member remove` one first"
+            return "a cluster has \(Node.memberLimit) members at most: first remove one with `matriarch "
+                + "member remove`"
         }
         guard joining.kind == .data, let capacity = postgres.report?.standbyCapacity,
             members.count(where: { $0.kind == .data }) > capacity
         else { return nil }
-        return "Postgres on \(me) has replication slots and walsenders for \(capacity) standbys: raise "
-            + "max_replication_slots and max_wal_senders with `matriarch config set`, then "
+        return "Postgres on \(me) has replication slots and walsenders for only \(capacity) standbys: "
+            + "raise max_replication_slots and max_wal_senders with `matriarch config set`, then "
             + "`matriarch restart --rolling`"
     }
 
@@ -108,8 +112,9 @@ extension Node {
     func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
         if known.kindName != described.kindName {
-            return "\(known.id) joined as \(known.kindName): remove it, move its state away and let it "
-                + "join again as \(described.kindName)"
+            return "\(known.id) joined as \(known.kindName): to change that, remove the member, move "
+                + "its state files out of state_directory, and let it join again as "
+                + "\(described.kindName)"
         }
         if known.region != described.region, document.primary?.member == known.id, document.members.count > 1
         {

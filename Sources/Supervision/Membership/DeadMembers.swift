@@ -56,7 +56,7 @@ extension Node {
         let dead = deadMembers
         for member in leadership?.roll.foundDead(dead) ?? [] {
             guard let why = reasonToKeep(member, document) else { continue }
-            record(.deadMemberKept, .warning, "\(deadText(member)) and stays: \(why)")
+            record(.deadMemberKept, .warning, "\(deadText(member)) but is not removed: \(why)")
         }
     }
 
@@ -68,7 +68,7 @@ extension Node {
     }
 
     mutating func beginRemoval(ofDead member: MemberID, _ document: ClusterDocument) -> Bool {
-        record(.memberLeaving, .warning, "\(deadText(member)): it is removed")
+        record(.memberLeaving, .warning, "\(deadText(member)): removing it from the cluster")
         return propose(document, "")
     }
 }

@@ -7,7 +7,8 @@ public import Consensus
 extension Rule {
     static let duplicateMachine = Rule(
         name: "duplicate-machine",
-        why: "This machine is a copy of a member that still ran, so it takes no part and runs no Postgres.",
+        why: "This machine is a copy of a member that was still running, so it stays out of the "
+            + "cluster and does not run Postgres.",
         remedy: Node.ownRemedy,
         applies: { $0.duplicates.original != nil },
         action: { node in
@@ -28,11 +29,12 @@ extension Node {
     }
 
     fileprivate static let duplicateRemedy =
-        "switch it off. To make a cluster of its own, follow the manual's page on snapshots; to make it a "
-        + "new member, give it another node_name and an empty state_directory"
+        "switch off the copy. To turn the copy into a separate cluster, follow the manual's page "
+        + "on snapshots; to make it a new member, give it another node_name and an empty state_directory"
     fileprivate static let ownRemedy =
-        duplicateRemedy + ". If this machine is the original, it may have commits that the other lacks: "
-        + "switch the other off, and run `matriarch quorum force` here"
+        duplicateRemedy
+        + ". If this machine is the original, it may have commits that the other machine lacks: "
+        + "switch off the other machine, and run `matriarch quorum force` on this one"
     /// The links to the addresses on record are open by then, and a copy has found its original.
     private static let (dialTime, searchTime) = (Duration.seconds(2), Duration.seconds(10))
     /// A refused machine speaks at least every five seconds, so its alarm ends this long after its last word.
@@ -181,9 +183,9 @@ extension Node {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
         else { return nil }
-        return "this machine is a copy of \(me), which answered at \(original.host) a moment ago. To keep "
-            + "this machine instead, switch that one off for good, and repeat the command after "
-            + "\(Node.alarmTime.wholeSeconds) s"
+        return "this machine is a copy of \(me), which answered at \(original.host) a moment ago. To "
+            + "keep this machine instead, switch off the other machine permanently, and repeat the "
+            + "command after \(Node.alarmTime.wholeSeconds) s"
     }
 
     // MARK: what operators see
@@ -224,7 +226,8 @@ extension Node {
         .alarm(
             .duplicateMachine, of: me.name, part: address,
             "\(me) has moved, and another machine answers as \(me) at its old address \(address)",
-            remedy: "both may accept writes: save the rows of the one that you do not keep, and switch it off"
+            remedy: "both machines may accept writes: choose one to keep, save the rows written on the "
+                + "other, and switch the other off"
         )
     }
 }

@@ -17,7 +17,7 @@ extension Node {
     func changesBlocked(_ document: ClusterDocument) -> String? {
         // Being configured is enough: clients may be waiting for synchronous standbys that only a change of
         // the members can bring.
-        if !isConfigured { return "\(me) is not open as primary yet: \(decision.rule)" }
+        if !isConfigured { return "\(me) does not accept writes as primary yet (rule \(decision.rule))" }
         if switchover.isRunning { return "a switchover is under way" }
         return changeUnderWay(in: document, canPropose: raft.canPropose)
     }
@@ -67,7 +67,8 @@ extension Node {
     private func preview(_ plan: (ClusterDocument, _ leader: MemberID) -> Plan) -> MemberPreview {
         guard let document else { return MemberPreview(answer: .tryAgain("no cluster yet")) }
         guard let leader = raft.leader, !raft.isForsaken else {
-            return MemberPreview(answer: .tryAgain("no leader now: see `matriarch status`"))
+            return MemberPreview(
+                answer: .tryAgain("the cluster has no leader at the moment: see `matriarch status`"))
         }
         let (answer, next) = plan(document, leader)
         guard let next, let voters = voters(of: next, leader: leader) else {
@@ -89,8 +90,12 @@ extension Node {
         let next = document.revokingKey(of: member).changing(member) { $0.isLeaving = true }
         if let refusal = refusal(of: next, after: document, leader: leader) { return (refusal, nil) }
         var lines = votersText(next, leader: leader)
-        lines.append("drop its slot on \(leader), end its replication, refuse it from now on")
-        if next.revokedKeys != document.revokedKeys { lines.append("revoke the key of its certificate") }
+        lines.append(
+            "drop the replication slot of \(member) on \(leader), stop its replication, and refuse "
+                + "its connections from now on")
+        if next.revokedKeys != document.revokedKeys {
+            lines.append("revoke the certificate key of \(member)")
+        }
         return (CommandAnswer(verdict: .accepted, lines: lines, target: member), next)
     }
 
@@ -102,7 +107,7 @@ extension Node {
             )
         }
         if record.ballot == .never {
-            let lines = ["\(member) has no vote already"]
+            let lines = ["\(member) is already a non-voter"]
             return (CommandAnswer(verdict: .accepted, lines: lines, target: member), nil)
         }
         let next = document.changing(member) { $0.ballot = .never }
@@ -123,13 +128,16 @@ extension Node {
     mutating func judgeVote(for member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
         if record.isProxy { return .refused("\(member) is a proxy: it never votes") }
-        if record.isDelayed { return .refused("\(member) is a delayed standby: first remove its tag delay") }
+        if record.isDelayed {
+            return .refused("\(member) is a delayed standby: first remove its `delay` tag")
+        }
         if document.voters.contains(member), record.ballot != .never {
-            return CommandAnswer(verdict: .accepted, lines: ["\(member) votes already"], target: member)
+            return CommandAnswer(verdict: .accepted, lines: ["\(member) is already a voter"], target: member)
         }
         if record.region != document.primaryRegion {
             return .refused(
-                "\(member) is in region \(record.region): only members of \(document.primaryRegion) vote")
+                "\(member) is in region \(record.region): only members in the primary region "
+                    + "\(document.primaryRegion) can vote")
         }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if document.voters.contains(member) {
@@ -144,8 +152,9 @@ extension Node {
             let others = document.voters.current.filter { $0 != me }.map(\.name)
             if view.hasZones, document.isSpread(document.voters.current) {
                 return .refused(
-                    "with more voters in the zone of \(member), its loss would stop writes: first demote a "
-                        + "voter of that zone (`matriarch member demote-voter NODE`)")
+                    "with more voters in the zone of \(member), losing that zone would stop "
+                        + "writes: first demote a voter of that zone (`matriarch member demote-voter "
+                        + "NODE`)")
             }
             return .refused(
                 "\(document.voters.current.count + 1) voters tolerate no more failures than "
@@ -185,7 +194,8 @@ extension Node {
         drive(.propose(next))
         return CommandAnswer(
             verdict: .accepted,
-            lines: ["\(member) is cloned again; it can't be promoted until that is done"], target: member)
+            lines: ["\(member) will be cloned again; it can't be promoted until the clone is complete"],
+            target: member)
     }
 
     /// A member that is on its way to streaming gets there by itself, so the command may be tried again.
@@ -209,14 +219,15 @@ extension Node {
         let silent = voters.filter { !isReachable($0) }.map(\.name).joined(separator: ", ")
         let all = voters.map(\.name).joined(separator: ", ")
         return "the voters would be \(all), and \(silent) can't be reached: no majority would be left. "
-            + "Bring them back first"
+            + "Bring the unreachable members back first"
     }
 
     private func votersText(_ next: ClusterDocument, leader: MemberID) -> [String] {
         guard let voters = voters(of: next, leader: leader) else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
         let warning =
-            next.canFailOver(with: voters) ? [] : ["no automatic failover from then on: too few voters"]
+            next.canFailOver(with: voters)
+            ? [] : ["no automatic failover after this change: too few voters remain"]
         return ["voters become \(names)"] + warning
     }
 }

@@ -113,7 +113,7 @@ extension ClusterDocument {
         if record.isProxy { return "it is a proxy" }
         if record.isDelayed, member != primary?.member { return "it is a delayed standby" }
         if record.ballot == .never, member != primary?.member {
-            return "its vote was taken by `matriarch member demote-voter`"
+            return "it was made a non-voter by `matriarch member demote-voter`"
         }
         if record.region != primaryRegion, member != primary?.member {
             return "it is in region \(record.region), and voters must be in \(primaryRegion)"

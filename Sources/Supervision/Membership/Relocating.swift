@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let relocate = Rule(
         name: "relocate",
-        why: "A leader that was elected at new addresses records them before it opens a primary.",
+        why: "After the voters' addresses change, the leader records the new ones before a primary "
+            + "accepts writes.",
         applies: { $0.isLeader && ($0.relocation.isAgreed(by: $0.me) || $0.isMovedSoleVoter) },
         action: { node in
             guard node.raft.canPropose, let document = node.document else {
@@ -59,33 +60,34 @@ extension Node {
         let others = possibleVoters.filter { $0 != me }
         if let silent = others.first(where: { !claimants.map(\.id).contains($0) }) {
             return .init(
-                reason: "all voters must confirm that, and \(silent) has not",
-                remedy: "start \(silent) with the new addresses in peers; if it is gone for good, run "
-                    + "`matriarch quorum force`")
+                reason: "all voters must confirm the new addresses, and \(silent) has not",
+                remedy: "start \(silent) with the new addresses in its peers setting; if it is gone for "
+                    + "good, run `matriarch quorum force`")
         }
         for voter in others {
             guard let voice = relocation.voices[voter], voice.agent == relocation.claims[voter]?.agent,
                 now - voice.since >= listeningTime
             else {
                 return .init(
-                    reason: "a second machine may answer as \(voter)",
-                    remedy: "if this lasts, one of the two is a copy: shut it down")
+                    reason: "two machines may be answering as \(voter)",
+                    remedy: "if this persists, one of the two machines is a copy: shut down the copy")
             }
         }
         // A member that has stayed could still make a majority with the originals of copies.
         let unnamed = movedVoters.first { voter in !settings.seeds.contains { $0.host == voter.address } }
         guard let unnamed, !hasMoved else { return nil }
         return .init(
-            reason: "peers on \(me) does not name \(unnamed.address)",
-            remedy: "unless that machine is a copy, add it to peers on \(me) and restart matriarchd there")
+            reason: "the peers setting on \(me) does not list \(unnamed.address)",
+            remedy: "unless that machine is a copy, add its address to peers on \(me) and restart "
+                + "matriarchd on \(me)")
     }
 
     /// For `explain`; nil unless a voter has moved and this member has no leader.
     var relocationBlockage: Explanation.Blockage? {
         guard heardLeader == nil, !movedVoters.isEmpty else { return nil }
         let waiting = Explanation.Blockage(
-            reason: "the voters have yet to confirm that",
-            remedy: "if this lasts, run `matriarch explain` on the other voters")
+            reason: "the voters have not confirmed the new addresses yet",
+            remedy: "if this persists, run `matriarch explain` on the other voters")
         let blockage = raft.isForsaken ? obstacleToBinding ?? waiting : waiting
         return .init(
             reason: "\(Self.whereabouts(of: movedVoters)); \(blockage.reason)", remedy: blockage.remedy)

@@ -26,7 +26,8 @@ extension Rule {
     static let growVoters = primaryChange(
         "grow-voters",
         why:
-            "The voters are the largest odd set of valid members of the primary region that the zones allow.",
+            "The voters are the largest odd number of valid members in the primary region that "
+            + "keeps the zones balanced.",
         { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {
@@ -35,7 +36,9 @@ extension Rule {
     }
 
     static let finishVoters = Rule(
-        name: "finish-voters", why: "A joint voter set is left as soon as it is committed.",
+        name: "finish-voters",
+        why: "Once the joint set of old and new voters is committed, the change is completed and only "
+            + "the new voters remain.",
         applies: { $0.maintainsCluster && $0.document?.voters.isJoint == true },
         action: { node in
             guard let document = node.document, let voters = node.concludedVoters else { return .wait(nil) }

@@ -6,7 +6,8 @@ import Consensus
 extension Rule {
     static let announceRelease = Rule(
         name: "announce-release",
-        why: "The leader of a released cluster stays until the members that it reaches have stopped.",
+        why: "After the cluster is released, the leader keeps running until all reachable members "
+            + "have stopped.",
         applies: { $0.isReleased && $0.isLeader && !$0.isAlive && !$0.membersStillRunning.isEmpty },
         action: { node in
             let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
@@ -38,7 +39,7 @@ extension Node {
         let lines =
             ["\(me) becomes a plain primary"]
             + standbys.map { "\($0) becomes a plain standby of \(me)" }
-            + ["Postgres and matriarchd stop on all members, and nothing fails over any more"]
+            + ["Postgres and matriarchd stop on all members, and there is no more automatic failover"]
         if !dryRun {
             var next = document
             (next.isReleased, next.scheduled) = (true, [])

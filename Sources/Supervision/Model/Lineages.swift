@@ -28,7 +28,7 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     }
 
     public var description: String {
-        "its WAL goes on to \(end), past the cluster's change of timeline at \(fork)"
+        "its WAL continues to \(end), past the cluster's timeline switch at \(fork)"
     }
 }
 

@@ -11,7 +11,8 @@ struct Cascade: Hashable, Codable, Sendable {
 extension Rule {
     static let changeCascades = primaryChange(
         "change-cascades",
-        why: "A standby tagged replicatefrom streams from that member while that streams from the primary.",
+        why: "A standby tagged replicatefrom streams from that member as long as that member streams "
+            + "from the primary.",
         { $0.nextCascades }
     ) { document, change in
         document.cascades = change.cascades
@@ -70,7 +71,10 @@ extension Node {
             let new = wanted.first(where: { !document.cascades.contains($0) && !document.countsOn($0.member) }
             )
         else { return nil }
-        return (document.cascades + [new], "\(new.member) streams from \(new.source), as its tag says")
+        return (
+            document.cascades + [new],
+            "\(new.member) streams from \(new.source), as set by its replicatefrom tag"
+        )
     }
 }
 

@@ -21,8 +21,8 @@ extension Node {
         }
         if let slots = slots.own?.logical.map(\.name), !slots.isEmpty {
             return .refused(
-                "the logical slots \(slots.joined(separator: ", ")) are carried within the primary region "
-                    + "only, and would be lost: stop their consumers and drop them first")
+                "the logical slots \(slots.joined(separator: ", ")) are preserved only within "
+                    + "the primary region, and would be lost: stop their consumers and drop them first")
         }
         if let why = tooFar(there.map(\.id), region) { return .refused(why) }
         func counts(_ member: Member) -> Bool { member.id == target || !member.tags.contains("nosync") }
@@ -31,8 +31,8 @@ extension Node {
         let least = document.leastAcknowledgements
         guard syncMembers / 2 < least else { return nil }
         let reason =
-            "synchronous_mode is quorum_strict: keeping the present number of synchronous standbys takes "
-            + "\(2 * least) valid members in \(region), and there are \(syncMembers)"
+            "synchronous_mode is quorum_strict: keeping the present number of synchronous "
+            + "standbys requires \(2 * least) valid members in \(region), and there are \(syncMembers)"
             + (syncMembers < able.count ? " that are not tagged nosync" : "")
         let coming = there.count { counts($0) && isAboutToBeAble($0.id, in: region) }
         return (syncMembers + coming) / 2 < least ? .refused(reason) : .tryAgain(reason)
@@ -55,16 +55,17 @@ extension Node {
         else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
         let line =
-            "the votes go to \(names) in \(region); until \(me) is stopped `matriarch failover --abort` "
-            + "undoes the move"
+            "the votes go to \(names) in \(region); until \(me) is stopped, `matriarch failover "
+            + "--abort` undoes the move"
         var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
-            let risk = "fewer than three members vote there; if one is lost afterwards, failover may be"
+            let risk =
+                "fewer than three members vote in \(region); if one is lost afterwards, failover may be"
             lines.append(.warning("\(risk) impossible, until more members of \(region) hold valid data"))
         }
         if document.durability.isQuorum, !hasSyncStandby(beside: target, in: region, document) {
-            let risk = "no other member in \(region) can be a synchronous standby: commits will wait for"
-            lines.append(.warning("\(risk) no standby, until more members there hold valid data"))
+            let risk = "no other member in \(region) can be a synchronous standby: commits will not wait for"
+            lines.append(.warning("\(risk) any standby until more members in \(region) hold valid data"))
         }
         return lines
     }

@@ -85,15 +85,19 @@ extension Node {
             let isServed = settings.cascadesByRegion && !settings.synchronousRegions.contains(region.name)
             let candidates = isServed && !isBarred ? region.candidates : []
             if let relay = region.relay {
-                let idle = isBarred ? "\(relay) does not serve all standbys there" : "\(relay) is not needed"
+                let idle =
+                    isBarred
+                    ? "\(relay) does not serve all standbys in that region"
+                    : "\(relay) is not needed as a relay"
                 let why = candidates.isEmpty ? idle : failure(of: relay, watch)
                 guard let why else { continue }
                 return (
-                    document.relays.filter { $0 != relay }, "\(region.name) streams from the primary: \(why)"
+                    document.relays.filter { $0 != relay },
+                    "region \(region.name) streams from the primary: \(why)"
                 )
             }
             if let relay = relayToBe(among: candidates) {
-                return ((document.relays + [relay]).sorted(), "\(region.name) streams from \(relay)")
+                return ((document.relays + [relay]).sorted(), "region \(region.name) streams from \(relay)")
             }
         }
         return nil

@@ -73,7 +73,7 @@ extension Node {
 
     var cloneWait: String {
         if isSourceReachable, let offer = unheardOffer {
-            return "waiting for a report from \(offer), to clone from it"
+            return "waiting for \(offer) to report its status before cloning from it"
         }
         guard isSourceReachable, !hasCloneTurn || isWALRemoved else {
             return sourceWait ?? "waiting for a primary to clone from"

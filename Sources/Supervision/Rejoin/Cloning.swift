@@ -3,7 +3,7 @@ import Consensus
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",
-        why: "A clone or rewind is cancelled when its source is of no more use or the node stops.",
+        why: "A clone or rewind is cancelled when its source can no longer be used or the node stops.",
         applies: { node in
             guard let job = node.jobs.foreground, let source = job.order.source, !job.isCancelled else {
                 return false
@@ -25,7 +25,8 @@ extension Rule {
 
     static let adoptData = Rule(
         name: "adopt-data",
-        why: "Data found without the agent's state file counts only after it has caught up with the primary.",
+        why: "A data directory found without the agent's state file is treated as valid only after it "
+            + "has caught up with the primary.",
         applies: { node in
             node.store.data.state == .none && node.postgres.state != .absent
                 && node.postgres.report?.systemIdentifier != nil
@@ -43,13 +44,15 @@ extension Rule {
 
     static let awaitPrimaryElsewhere = Rule(
         name: "await-primary-elsewhere",
-        why: "Until a primary is open, this member has nothing to stream or clone from.",
+        why: "Until a primary accepts writes, this member has nothing to stream or clone from.",
         applies: { !$0.hasOpenLineage || $0.isPrimaryOnRecord },
         action: { node in
             if node.isPrimaryOnRecord, node.hasOpenLineage, !node.isAlive {
-                return .wait("the last primary waits for an election before it starts")
+                return .wait(
+                    "this member was the last primary, and waits for a leader election before it "
+                        + "starts Postgres")
             }
-            return .wait(node.strandedByLoan ?? "no open primary is known")
+            return .wait(node.strandedByLoan ?? "no primary is known to accept writes")
         })
 
     static let reinitialize = Rule(

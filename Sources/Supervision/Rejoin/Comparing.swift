@@ -8,7 +8,8 @@ extension Rule {
     static let acceptProven = Rule(
         name: "accept-proven",
         why:
-            "The upstream has this member's WAL byte for byte, so the data is part of the cluster's history.",
+            "This member's WAL is identical to the upstream server's, so its data is part of the "
+            + "cluster's history.",
         applies: { $0.store.data.unproven != nil && $0.isProvenPartOfHistory },
         action: { node in
             var record = node.store.data
@@ -25,7 +26,8 @@ extension Rule {
     static let otherHistory = Rule(
         name: "other-history",
         why:
-            "This member's WAL is not the upstream's, whatever its timeline's number, so it is cloned again.",
+            "This member's WAL differs from the upstream's, even if the timeline number is the "
+            + "same, so it is cloned again.",
         applies: { $0.historyMismatch != nil },
         action: { node in
             var record = node.cloningRecord
@@ -46,7 +48,7 @@ extension Rule {
             let doubt =
                 node.rejoin.comparison?.result.isOtherBehind == true
                 ? "its upstream has less WAL on the same timeline, so the two can't be compared yet"
-                : "its WAL has yet to be compared with the upstream's"
+                : "its WAL has not been compared with the upstream server's yet"
             return .wait(node.sourceWait ?? failure ?? doubt)
         })
 }
@@ -123,8 +125,9 @@ extension Node {
             found.theirs.timeline == leadership?.source.last?.view.server?.position.timeline
         else { return nil }
         return
-            "its WAL differs from this cluster's, which ends at \(found.own), although the timeline number "
-            + "is the same. `matriarch reinit \(me)` gives this cluster's data up and clones the source again"
+            "its WAL differs from this cluster's, which ends at \(found.own), although the "
+            + "timeline number is the same. `matriarch reinit \(me)` discards this cluster's data "
+            + "and clones the source again"
     }
 
     mutating func concludeComparison(_ plan: WALComparisonPlan, _ outcome: PostgresOutcome, begun: Instant) {

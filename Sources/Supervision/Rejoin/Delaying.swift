@@ -6,13 +6,15 @@ extension Rule {
     static let stopBeforeFork = Rule(
         name: "stop-before-fork",
         why:
-            "A delayed standby is restarted without the WAL past a fork, since a rewind would end its delay.",
+            "A delayed standby is restarted without its diverged WAL, because a rewind would "
+            + "cancel its delay.",
         applies: { $0.isHeadingPastFork && $0.mayTry(.stop) },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let endDelay = Rule(
         name: "end-delay",
-        why: "A delayed standby that a forced quorum is to promote replays all its WAL at once.",
+        why: "A delayed standby that is to be promoted after `matriarch quorum force` replays all its "
+            + "WAL without delay.",
         applies: { node in
             node.isLastResort && node.postgres.state == .standby && node.isKeptBehind && !node.isReplayPaused
                 && node.postgres.applied?.replayDelay != .zero && node.jobs.background == nil
@@ -22,7 +24,8 @@ extension Rule {
 
     static let awaitDelay = Rule(
         name: "await-delay",
-        why: "A delayed or paused standby connects upstream once it has replayed the WAL it has.",
+        why: "A delayed or paused standby connects to its upstream server only after it has replayed "
+            + "its local WAL.",
         applies: { ($0.isWorkingOffDelay || $0.isReplayPaused) && $0.postgres.report?.gate == .closed },
         action: { node in
             guard Rule.configureStandby.applies(node) else {

@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let fetchAhead = Rule(
         name: "fetch-ahead",
-        why: "Postgres streams only after its replay, by when the primary may have removed the next WAL.",
+        why: "Postgres streams only after replaying its local WAL, so the next WAL is fetched before "
+            + "the primary removes it.",
         applies: { $0.planToFetchAhead != nil },
         action: { node in node.planToFetchAhead.map { .order(.fetchWAL($0)) } ?? .wait(nil) })
 }

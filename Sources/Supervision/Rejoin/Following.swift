@@ -46,8 +46,9 @@ extension Rule {
                 return .wait("the copied data is newer than the primary's last heartbeat")
             }
             return .wait(
-                "this member has more WAL on the current timeline than the primary last reported: if that "
-                    + "lasts, check whether the primary was restored to an older state"
+                "this member has more WAL on the current timeline than the primary last "
+                    + "reported: if this persists, check whether the primary was restored to an older "
+                    + "state"
             )
         })
 
@@ -88,7 +89,7 @@ extension Rule {
 
     static let becomeValid = Rule(
         name: "become-valid",
-        why: "This standby streams and has caught up with the primary, so its data counts from now on.",
+        why: "This standby streams and has caught up with the primary, so its data is now marked valid.",
         applies: { $0.store.data.state == .joining && $0.hasCaughtUp },
         action: { node in
             var record = node.store.data
@@ -98,7 +99,9 @@ extension Rule {
         })
 
     static let intentStandby = Rule(
-        name: "intent-standby", why: "After a crash this member must know that it was a standby.",
+        name: "intent-standby",
+        why: "After a crash this member must know that it was a standby, so it records its role in "
+            + "its state file.",
         applies: { $0.store.data.intent != .standby },
         action: { node in
             var record = node.store.data
@@ -108,7 +111,7 @@ extension Rule {
 
     static let configureStandby = Rule(
         name: "configure-standby",
-        why: "A standby's pg_hba.conf and settings must match the cluster document.",
+        why: "A standby's pg_hba.conf and settings must match the cluster-wide configuration.",
         applies: { node in
             node.jobs.background == nil && node.mayTry(.configure)
                 && node.managedConfiguration(asPrimary: false) != node.postgres.applied

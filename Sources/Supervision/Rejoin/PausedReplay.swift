@@ -6,7 +6,8 @@ import Consensus
 extension Rule {
     static let resumeReplay = Rule(
         name: "resume-replay",
-        why: "A standby that was started while its replay was paused needs a restart after the resume.",
+        why: "A standby that was started while its replay was paused must be "
+            + "restarted once replay is resumed.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.wasStartedPaused == true
                 && !node.isReplayPaused && node.armedEpoch == nil && node.mayTry(.stop)
@@ -20,7 +21,7 @@ extension Node {
     /// The refusal of a command that would replace the data of these members, or let them replay.
     func refusalToEndPause(of members: [MemberID]) -> CommandAnswer? {
         members.first { $0 == me ? isReplayPaused : report(of: $0)?.report.isReplayPaused == true }.map {
-            .refused("WAL replay is paused on \($0): first run pg_wal_replay_resume() there")
+            .refused("WAL replay is paused on \($0): first run pg_wal_replay_resume() on \($0)")
         }
     }
 }

@@ -12,7 +12,9 @@ extension Rule {
         applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead },
         action: { node in
             guard node.hasCheckpointedSource else {
-                return .wait("waiting for a checkpointed primary as the source for pg_rewind")
+                return .wait(
+                    "waiting for a primary that has completed a checkpoint, which pg_rewind needs as "
+                        + "its source")
             }
             guard let plan = node.rewindPlan else {
                 return .giveUp(
@@ -53,7 +55,9 @@ extension Rule {
                     "WAL written outside the agent's control is not part of the cluster's history")
             }
             let otherwise =
-                node.mayRewind ? "has no known fork point" : "only a demoted standby cluster is rewound"
+                node.mayRewind
+                ? "has no known fork point"
+                : "is not rewound, because a standby cluster uses pg_rewind only after a demotion"
             return .giveUp(
                 node.cloningRecord,
                 "its WAL ends at \(node.walEnd?.description ?? ""), is not part of the cluster's history "

@@ -13,7 +13,9 @@ extension Rule {
         applies: { $0.foreignSystem != nil },
         action: { node in
             if node.isAlive { return .order(.stop(bound: node.settings.stopTimeout)) }
-            return .wait("\(node.foreignSystem ?? ""): move it away, or point data_directory elsewhere")
+            return .wait(
+                "\(node.foreignSystem ?? ""): move that directory away, or "
+                    + "point data_directory elsewhere")
         })
 }
 

@@ -77,41 +77,46 @@ extension ClusterDocument {
 extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
-        why: "While the stage of TLS moves, only its address may tell a standby from a client.",
+        why: "While TLS is being turned on or off, Postgres may be able to distinguish a standby from "
+            + "a client only by its address.",
         { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
-        return "the proxies tell Postgres their clients' addresses while TLS changes"
+        return "the proxies pass client addresses on to Postgres while TLS is being turned on or off"
     }
 
     static let enforceAddresses = primaryChange(
         "enforce-addresses",
-        why: "Rules that depend on addresses come into force after the proxies have begun to use aliases.",
+        why: "Access rules that depend on client addresses take effect only after the proxies pass "
+            + "those addresses to Postgres.",
         { $0.unaliasedAfterWaiting }
     ) { document, members in
         document.endPassage(unaliased: members)
-        let text = "the new access rules come into force"
+        let text = "the new access rules take effect"
         guard !members.isEmpty else { return text }
-        return text + "; Postgres takes no client from the machine of "
+        return text + "; Postgres refuses clients from the machine of "
             + "\(members.map(\.name).joined(separator: ", ")) until its agent is back"
     }
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "A member's address is refused only until its proxy is known to use aliases.",
+        why: "Clients from a member's machine are refused only until its proxy is known to pass "
+            + "client addresses to Postgres.",
         { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
         document.unaliased = members
-        return "the access rules decide on clients from \(back.map(\.name).joined(separator: ", ")) again"
+        return "the access rules apply to clients from \(back.map(\.name).joined(separator: ", ")) again"
     }
 
     static let endAliases = primaryChange(
-        "end-aliases", why: "The proxies connect directly when no member has rules that depend on addresses.",
+        "end-aliases",
+        why: "The proxies connect directly when no member has access rules "
+            + "that depend on client addresses.",
         { $0.areAliasesNeedless }
     ) { document, _ in
         document.endPassage(unaliased: [])
-        return "no member has access rules that depend on addresses"
+        return "no member has access rules that depend on client addresses any more"
     }
 }
 

@@ -51,7 +51,7 @@ extension Node {
                 isReachable($0) || document.member($0)?.isProxy != true
             }
             guard !behind.isEmpty else { return nil }
-            return .tryAgain("the last rotation has not reached " + laggards(behind))
+            return .tryAgain("the last key rotation has not reached " + laggards(behind))
         case .replicationPassword
         where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
             let names = laggards(membersWithoutPassword(document))
@@ -71,13 +71,14 @@ extension Node {
             guard let report = report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(
-                    "\(member) can't be reached, and may run a matriarchd that would ignore this: bring it "
-                        + "back, or remove it if it is gone for good (`matriarch member remove \(member)`)")
+                    "\(member) can't be reached, and may run a matriarchd that would ignore this "
+                        + "change: bring the member back, or remove it if it is gone for good "
+                        + "(`matriarch member remove \(member)`)")
             }
             guard report.securityRevision == nil else { continue }
             return .refused(
-                "\(member) has matriarchd \(report.agentVersion), which would ignore this: first bring all "
-                    + "members to \(settings.agentVersion)")
+                "\(member) has matriarchd \(report.agentVersion), which would ignore this "
+                    + "change: first upgrade all members to \(settings.agentVersion)")
         }
         return nil
     }
@@ -125,7 +126,8 @@ extension SecurityStatus {
                     + "(`matriarch member remove \(first)`)")
         }
         if let first = names.first(where: { !away.contains($0) }) {
-            remedies.append("\(first) is there, and `matriarch explain \(first)` says what holds it up")
+            remedies.append(
+                "\(first) is reachable, and `matriarch explain \(first)` shows what it is waiting for")
         }
         return names.joined(separator: ", ") + ": " + remedies.joined(separator: "; ")
     }

@@ -5,16 +5,20 @@ import Consensus
 extension Rule {
     static let noteCertificates = primaryChange(
         "note-certificates",
-        why: "A standby must know whether its source presents the agents' certificate or an operator's.",
+        why: "A standby must know whether its upstream server uses the built-in TLS certificate or a "
+            + "custom one.",
         { $0.nextOwnCertificates }
     ) { document, members in
         document.secure { $0.ownCertificates = members }
         let names = members.isEmpty ? "no member" : members.map(\.name).joined(separator: ", ")
-        return "an operator's certificate is presented by \(names)"
+        return "\(names) now \(members.count > 1 ? "use" : "uses") a custom TLS certificate instead of "
+            + "the built-in one"
     }
 
     static let stepTLS = primaryChange(
-        "step-tls", why: "TLS is turned on or off by stages, each of which all members take first.",
+        "step-tls",
+        why: "TLS is turned on or off in stages. All members must complete "
+            + "one stage before the next begins.",
         { $0.nextTLSStage }
     ) { document, stage in
         document.secure { $0.tls = stage }
@@ -22,7 +26,9 @@ extension Rule {
     }
 
     static let retireKeys = primaryChange(
-        "retire-keys", why: "The former secret is valid only for members that lack the new one.",
+        "retire-keys",
+        why: "After a rotation, the old cluster secret stays valid only for members that do not have "
+            + "the new one yet.",
         { $0.nextBehind }
     ) { document, behind in
         document.secure { security in

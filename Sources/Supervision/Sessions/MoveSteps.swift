@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let tendClients = Rule(
         name: "tend-clients",
-        why: "Before a planned stop the primary counts its clients, ends the idle ones, or drains them.",
+        why: "Before a planned stop the primary counts its client sessions, terminates the idle ones, "
+            + "or drains the sessions.",
         applies: { node in
             guard let step = node.dueMove?.clientStep(at: node.now) else { return false }
             return step.kind.lane == .foreground || node.jobs.checkpoint == nil
@@ -13,13 +14,15 @@ extension Rule {
         })
 
     static let orderProxies = Rule(
-        name: "order-proxies", why: "The proxies read, hold and seal the sessions that are to move.",
+        name: "order-proxies",
+        why: "The proxies save the state of the client sessions and pause them, so that the sessions "
+            + "can be moved.",
         applies: { $0.dueMoveOrder != nil },
         action: { $0.dueMoveOrder.map(Action.orderProxies) ?? .wait(nil) })
 
     static let restartClose = Rule(
         name: "restart-close",
-        why: "Kept sessions live through a restart if they are held between transactions.",
+        why: "Sessions that the proxy keeps open survive a restart if they are paused between transactions.",
         applies: { $0.dueMove?.isRestart == true && $0.sessionMove?.phase == .ready },
         action: { _ in .closeClients })
 
@@ -29,7 +32,7 @@ extension Rule {
         action: { node in
             node.sessionMove?.isClosed == true
                 ? .wait("sessions are being drained")
-                : node.waitWhileClientsWrite("idle sessions leave the primary")
+                : node.waitWhileClientsWrite("idle sessions are being moved off the primary")
         })
 }
 

@@ -113,8 +113,9 @@ extension Node {
         guard let first = absent.first else { return nil }
         let names = absent.map(\.name).joined(separator: ", ")
         return
-            "all members must learn of this first, and \(names) can't be reached: bring the missing members "
-            + "back, or remove those that are gone for good (`matriarch member remove \(first)`)"
+            "all members must receive this change, but \(names) can't be reached: bring the "
+            + "missing members back, or remove those that are gone for good (`matriarch member "
+            + "remove \(first)`)"
     }
 
     /// Names a member whose agent is of another version.
@@ -122,8 +123,8 @@ extension Node {
         for member in document?.servers.map(\.id) ?? [] {
             let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
             guard version == settings.agentVersion else {
-                return "\(member) has matriarchd \(version), \(me) has \(settings.agentVersion): first bring "
-                    + "all members to one version"
+                return "\(member) has matriarchd \(version), \(me) has \(settings.agentVersion): first "
+                    + "upgrade all members to the same version"
             }
         }
         return nil
@@ -141,8 +142,8 @@ extension Node {
         guard wanted.roundTripBudget <= way else { return nil }
         let left = max(0, wanted.roundTripBudget.milliseconds)
         return
-            "a lease of \(milliseconds) ms is too short here: it leaves \(left) ms for the round trip to a "
-            + "voter, which takes \(way.milliseconds) ms"
+            "a lease of \(milliseconds) ms is too short for this network: it leaves \(left) ms "
+            + "for the round trip to a voter, which takes \(way.milliseconds) ms"
     }
 
     /// The lease to propose, in milliseconds; nil when no change is wanted, or one is under way.

@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let fetchSlots = Rule(
         name: "fetch-slots",
-        why: "The primary's logical slots are copied here, so that their consumers survive a failover.",
+        why: "The primary's logical slots are copied to this standby, so that their consumers survive "
+            + "a failover.",
         applies: { $0.mayLoadSlots && $0.slots.fetched.isEmpty && !$0.slotsToLoad.isEmpty },
         action: { node in
             guard let source = node.view.upstream else { return .wait(nil) }

@@ -5,7 +5,8 @@ import Consensus
 extension Rule {
     static let releaseSyncedSlots = Rule(
         name: "release-synced-slots",
-        why: "Postgres is restarted, because it drops synced slots only after a start that syncs none.",
+        why: "Postgres is restarted, because synced slots can be dropped only after a start "
+            + "with slot synchronization turned off.",
         applies: { node in
             node.asksToReleaseSlots && node.jobs.background == nil
                 && (node.isLeader ? node.slotReleaser : node.freshBeacon?.slotLoader) == node.me

@@ -10,7 +10,9 @@ extension Rule {
         action: { .order(.checkpoint(successor: $0.foreignStandby?.name)) })
 
     static let demotionEndIdle = Rule(
-        name: "demotion-end-idle", why: "A shutdown would wait for the exit of each idle session.",
+        name: "demotion-end-idle",
+        why: "Idle sessions are terminated before a demotion, because the shutdown would wait for "
+            + "each of them to exit.",
         applies: { $0.dueDemotionStep == .endIdle }, action: { _ in .order(.clients(.endIdle)) })
 
     static let stopForDemotion = Rule(
@@ -24,7 +26,7 @@ extension Rule {
         })
 
     static let askSource = Rule(
-        name: "ask-source", why: "Before and after a demotion the leader asks what the other site does.",
+        name: "ask-source", why: "Before and after a demotion the leader checks the state of the other site.",
         applies: { $0.askedSource != nil && $0.jobs.checkpoint == nil && $0.mayTry(.surveySource) },
         action: { node in
             guard let login = node.askedSource, let document = node.document else { return .wait(nil) }
@@ -46,7 +48,8 @@ extension Rule {
             guard let server = node.promotedSource, var document = node.document else { return .wait(nil) }
             guard !node.hasUsedTerm else {
                 return .release(
-                    to: node.restartCandidate, "a standby cluster needs a term in which nobody was primary")
+                    to: node.restartCandidate,
+                    "a new leader election is needed before the cluster can become a standby cluster")
             }
             document = document.following(server, by: node.me, in: node.raft.term)
             document.keepsOperatorPassword = !node.settings.namesOperatorPassword
@@ -56,7 +59,8 @@ extension Rule {
     static let awaitSource = Rule(
         name: "await-source",
         why:
-            "A demoted cluster opens no primary. The last one stays down, so the source trusts its stop.",
+            "A demoted cluster accepts no writes. Its last primary stays down, so the source can "
+            + "trust its shutdown.",
         remedy: "run `matriarch cluster promote` at the source",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in
@@ -70,8 +74,8 @@ extension Rule {
 struct DemotionRun: Sendable {
     /// What shortens the stop, and how the command tells of it.
     enum Step: String {
-        case checkpoint = "a checkpoint runs while clients write"
-        case endIdle = "idle sessions end while clients write"
+        case checkpoint = "running a checkpoint; clients can still write"
+        case endIdle = "terminating idle sessions; clients can still write"
     }
 
     /// An older checkpoint is repeated.
@@ -177,7 +181,8 @@ extension Node {
     var demotionFailure: String? {
         guard let look = leadership?.source.last?.view else { return nil }
         guard let server = look.server else { return look.silence }
-        let wait = server.isPrimary ? nil : "it is not promoted yet: run `matriarch cluster promote` there"
+        let wait =
+            server.isPrimary ? nil : "it is not promoted yet: run `matriarch cluster promote` at that site"
         return objection(toDemotingFor: server) ?? look.failure ?? wait
     }
 

@@ -22,11 +22,12 @@ extension Node {
             return .tryAgain("the source has not answered yet")
         }
         guard let server = look.server else {
-            return .refused("the source can't be asked: \(look.silence)")
+            return .refused("the source can't be queried: \(look.silence)")
         }
         let objection = objection(toDemotingFor: server) ?? look.failure
         guard objection != nil || server.isPrimary || isSettledForStop else {
-            return .tryAgain("no primary has been open for \(Node.leastOpenTime.wholeSeconds) s")
+            return .tryAgain(
+                "waiting until a primary has accepted writes for \(Node.leastOpenTime.wholeSeconds) s")
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the source \(server.host) could not take over: \(why)")
@@ -36,14 +37,18 @@ extension Node {
         let isUntold = loss != nil && leadership?.demotion.hasWarnedOfLoss != true
         leadership?.demotion.hasWarnedOfLoss = loss != nil
         if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, loss, document)) }
-        if isUntold, let loss { return .refused("\(loss). Nothing was changed: repeat the command to agree") }
+        if isUntold, let loss {
+            return .refused("\(loss). Nothing was changed: repeat the command to accept this")
+        }
         if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
             leadership?.demotion.want(step)
             return .tryAgain(step.rawValue)
         }
         var next = document
         (next.demotion, next.scheduled) = (login, [])
-        let told = ["the cluster stops writes for \(server.host) (asked by command)", loss].compactMap { $0 }
+        let told = [
+            "the cluster stops accepting writes, in order to follow \(server.host) (asked by command)", loss,
+        ].compactMap { $0 }
         record(.clusterDemoted, loss == nil ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return .tryAgain("the demotion is being committed")
@@ -97,17 +102,19 @@ extension Node {
     private func refusalToStop(for server: SourceView.Server, _ comparison: WALComparison?) -> String? {
         guard isOpen, !server.isPrimary, let written = postgres.report?.position?.lsn else { return nil }
         guard let replayed = foreignStandby?.replayed else {
-            return "no standby of another site streams from \(me): see `matriarch status` there"
+            return "no standby of another site streams from \(me): see `matriarch status` at the other site"
         }
         let lag = min(replayed, server.position.lsn).behind(written)
         guard lag > Node.mostSourceLag else {
             // The standby that streams from here may be another server than the source.
             let follows = comparison.map { $0.hasAllOfOwn || $0.hasAllOfTheirs } ?? false
             return follows
-                ? nil : "it is a standby, and its WAL is not this cluster's: see `matriarch status` there"
+                ? nil
+                : "it is a standby, and its WAL is not this cluster's: "
+                    + "see `matriarch status` at that site"
         }
-        return "it is \(lag.byteSize) behind, and clients could not write while it catches up: repeat the "
-            + "command when that is less than \(Node.mostSourceLag.byteSize)"
+        return "it is \(lag.byteSize) behind, and clients could not write while it catches up: repeat "
+            + "the command when the lag is less than \(Node.mostSourceLag.byteSize)"
     }
 
     /// The warning that acknowledged writes are given up, or may be. Nil only if a standby gets the rest of
@@ -119,9 +126,9 @@ extension Node {
             isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
-            "they are given up, and each member keeps at most \(Divergence.keptBytes.byteSize) of "
-            + "that WAL in <data_directory>.diverged"
-        let source = server.isPrimary ? "the source takes writes already, and" : "the source"
+            "those writes are discarded, and each member keeps at most "
+            + "\(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
+        let source = server.isPrimary ? "the source already accepts writes, and" : "the source"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
             let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
             return "\(source) lacks the writes made here since \(fork) (\(amount) of WAL): \(fate)"
@@ -129,7 +136,8 @@ extension Node {
         if comparison?.isDifferent == true { return "\(source) lacks writes that were made here: \(fate)" }
         let doubt =
             isEndKnown || isOpen
-            ? "the WAL to compare both sites is gone" : "the end of the WAL here is not known"
+            ? "the WAL needed to compare the two sites has been removed"
+            : "the end of this cluster's WAL is not known"
         return "\(source) may lack writes that were made here (\(doubt)): if so, \(fate)"
     }
 
@@ -148,7 +156,7 @@ extension Node {
             warnings.append("the scheduled switchovers and restarts are dropped")
         }
         let steps = [
-            "the primary shuts down, and none opens here again, also after a reboot",
+            "the primary shuts down, and this cluster accepts no more writes, even after a reboot",
             "the cluster follows \(server.host)" + (server.isPrimary ? "" : " once that site is promoted"),
         ]
         return warnings.map(AnswerLine.warning) + steps.map(AnswerLine.plain)
@@ -163,12 +171,13 @@ extension Node {
         if document.source?.end != nil { return .refused("the cluster is being promoted") }
         guard let known = document.demotion ?? document.source?.login,
             document.demotion != nil || document.sourceSince != nil
-        else { return .refused("this is a standby cluster already: standby_source names its source") }
+        else { return .refused("this is a standby cluster already: its source is set by standby_source") }
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if dryRun {
-            let change = login == known ? "" : ", and takes this login without trying it"
+            let change = login == known ? "" : ", and stores these connection settings without testing them"
             let risk =
-                "the new hosts are not compared with this cluster: any writes that they lack are given up"
+                "the new hosts are not compared with this cluster: any writes that those hosts "
+                + "lack are discarded"
             let isOtherSite = !login.hosts.contains(where: known.hosts.contains) && document.demotion != nil
             let line = AnswerLine.plain("the cluster is demoted already\(change)")
             return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])
@@ -177,8 +186,8 @@ extension Node {
         guard login == known else {
             var next = document
             if next.source == nil { next.demotion = login } else { next.source?.login = login }
-            _ = propose(next, "the login for the source is changed (asked by command)")
-            return .tryAgain("the login for the source is being committed")
+            _ = propose(next, "the connection settings for the source are changed (asked by command)")
+            return .tryAgain("the connection settings for the source are being committed")
         }
         guard document.demotion == nil else { return answerAboutStop(document) }
         return CommandAnswer(
@@ -188,7 +197,7 @@ extension Node {
     private func answerAboutStop(_ document: ClusterDocument) -> CommandAnswer {
         guard let primary = document.primary?.member, let leadership, leadership.source.last != nil,
             promotedSource == nil
-        else { return .tryAgain(decision.reason ?? "the source is being asked") }
+        else { return .tryAgain(decision.reason ?? "checking the state of the source") }
         let told = primary == me ? ownReport() : isReachable(primary) ? report(of: primary)?.report : nil
         guard
             told.map({ $0.rule == Rule.awaitSource.name })
@@ -208,16 +217,21 @@ extension Node {
     /// needs.
     mutating func judgeEndOfDemotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer
     {
-        let risk = "both sites take writes if the source is promoted too, now or later"
+        let risk = "both sites will accept writes if the source is promoted too, now or later"
         guard force else {
-            return .refused("the cluster is demoted, and \(risk). Promote the source, or agree with --force")
+            return .refused(
+                "the cluster is demoted, and \(risk). Promote the source, "
+                    + "or accept the risk with --force")
         }
         guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
         guard let look = leadership?.source.takeFreshView(at: now), promotedSource == nil else {
-            return .tryAgain("the source is being asked")
+            return .tryAgain("checking the state of the source")
         }
-        let warnings = [risk] + look.doubts.map { "the source may take writes already (\($0))" }
-        let lines = warnings.map(AnswerLine.warning) + [.plain("the demotion is undone, and a primary opens")]
+        let warnings = [risk] + look.doubts.map { "the source may already accept writes (\($0))" }
+        let lines =
+            warnings.map(AnswerLine.warning) + [
+                .plain("the demotion is undone, and this cluster will accept writes again")
+            ]
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
         (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())

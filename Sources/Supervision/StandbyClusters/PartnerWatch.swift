@@ -5,7 +5,9 @@ import Consensus
 
 extension Rule {
     static let askPartner = Rule(
-        name: "ask-partner", why: "Two sites that both accept writes must not go unnoticed.",
+        name: "ask-partner",
+        why: "The agent checks the other site regularly, to detect a split brain in which both sites "
+            + "accept writes.",
         applies: { $0.isPartnerDue },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -101,7 +103,8 @@ extension Node {
         guard let host = partner.writer?.host, writesAsPrimary, !view.refusesWrites else { return nil }
         return .alarm(
             .splitBrain, of: me.name, "\(me): both this cluster and the other site at \(host) accept writes",
-            remedy: "keep the applications away from one site, save the rows that only that site has, and "
-                + "run `matriarch cluster demote` there; if it is not a Matriarch, stop its primary")
+            remedy: "keep the applications away from one site, save the rows that only that site has, "
+                + "and run `matriarch cluster demote` at that site; if Matriarch does not manage that "
+                + "site, stop its primary")
     }
 }

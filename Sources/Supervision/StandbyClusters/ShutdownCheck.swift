@@ -9,7 +9,7 @@ struct ShutdownCheck: Sendable {
     private static let longestPause = Duration.seconds(15)
 
     /// Why the source may have written unseen since its primary was last seen to run.
-    private var doubt: String? = "this leader has not seen it run since its election"
+    private var doubt: String? = "this leader has not seen the source running since its election"
     private var primaryAt: Position?
     /// The most WAL that any host of the source has shown since then.
     private(set) var furthest: Position?
@@ -27,7 +27,7 @@ struct ShutdownCheck: Sendable {
         }
         doubt = doubt ?? view.blindness ?? view.port.lapse
         if let last, now - last.at > Self.longestPause {
-            doubt = doubt ?? "it was not asked for \((now - last.at).milliseconds / 1000) s"
+            doubt = doubt ?? "the source was not checked for \((now - last.at).milliseconds / 1000) s"
         }
         guard let server = view.server else { return }
         if server.systemIdentifier != system {
@@ -44,11 +44,11 @@ struct ShutdownCheck: Sendable {
     /// Nil if the shutdown record that ends here is the last thing that the source wrote.
     func doubt(aboutShutdownAt end: Position) -> String? {
         if let doubt { return doubt }
-        if let furthest, furthest.isPast(end) { return "its WAL has reached \(furthest)" }
+        if let furthest, furthest.isPast(end) { return "the source's WAL has reached \(furthest)" }
         guard let primaryAt, primaryAt.timeline == end.timeline else {
-            return "its primary of timeline \(end.timeline) was not seen to run"
+            return "the source's primary was never seen running on timeline \(end.timeline)"
         }
-        return primaryAt.lsn < end.lsn ? nil : "it has run again"
+        return primaryAt.lsn < end.lsn ? nil : "the source was started again"
     }
 }
 

@@ -5,7 +5,7 @@ import Consensus
 
 extension Rule {
     static let surveySource = Rule(
-        name: "survey-source", why: "The leader of a standby cluster asks the source where its WAL is.",
+        name: "survey-source", why: "The leader of a standby cluster polls the source for its WAL position.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.jobs.checkpoint == nil
                 && node.mayTry(.surveySource)
@@ -31,7 +31,8 @@ extension Rule {
 
     static let passSourceOn = Rule(
         name: "pass-source-on",
-        why: "The leader of a standby cluster makes way when its Postgres has failed.",
+        why: "The leader of a standby cluster hands the leadership to another member when its "
+            + "Postgres has failed.",
         applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextHead != nil },
         action: { .release(to: $0.nextHead, "Postgres on \($0.me) has failed") })
 
@@ -47,7 +48,8 @@ extension Rule {
 
     static let configureHead = Rule(
         name: "configure-head",
-        why: "The leader of a standby cluster serves the others while the source is away.",
+        why: "The leader of a standby cluster is configured to serve the other members even while the "
+            + "source is unreachable.",
         applies: { node in
             node.headsStandbyCluster && node.postgres.state == .standby && Rule.configureStandby.applies(node)
         },
@@ -134,7 +136,7 @@ extension Node {
         if let primary = document.primary, primary.member != me || document.pendingOverride != nil {
             document = document.fulfillingOverride()
             document.primary?.member = me
-            return (document, "\(me) follows the source for the cluster")
+            return (document, "\(me) is now the member that replicates from the source")
         }
         if let raised = raisingLimits(in: document) { return raised }
         guard let look = leadership?.source.last?.view, let server = newestHistory(in: look),
@@ -157,7 +159,7 @@ extension Node {
         var next = document
         next.takeHistory(of: own, by: me)
         next.maximumTimeline = max(next.maximumTimeline, own.position.timeline + settings.timelineGap)
-        return (next, "the source's WAL here ends on timeline \(own.position.timeline)")
+        return (next, "the WAL received from the source ends on timeline \(own.position.timeline)")
     }
 
     /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.
@@ -196,7 +198,8 @@ extension Node {
             guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,
                 own.lsn > server.position.lsn
             else { return nil }
-            return "its WAL ends at \(server.position.lsn), before this cluster's: it was restored"
+            return "its WAL ends at \(server.position.lsn), before this cluster's WAL: the source was "
+                + "restored to an older state"
         }
         // What the source has given up may be wanted, so an operator decides on more than a failover loses.
         let reached = ([ownReport()] + peers.reports.map(\.report)).compactMap(\.position)
@@ -206,9 +209,9 @@ extension Node {
             return nil
         }
         return
-            "its timeline \(server.position.timeline) lacks \(fork.behind(reached).byteSize) of this "
-            + "cluster's "
-            + "WAL. `matriarch reinit \(me)` gives those up and clones the source again"
+            "its timeline \(server.position.timeline) lacks \(fork.behind(reached).byteSize) of "
+            + "this cluster's WAL. `matriarch reinit \(me)` discards that WAL and clones the "
+            + "source again"
     }
 
     /// Whether the source has given up WAL that this cluster has, or has other WAL in its place.

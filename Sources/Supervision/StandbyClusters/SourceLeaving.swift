@@ -10,7 +10,7 @@ extension Node {
 
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
         if document.demotion != nil { return judgeEndOfDemotion(dryRun: dryRun, force: force, document) }
-        guard let source = document.source else { return .refused("this cluster is no standby cluster") }
+        guard let source = document.source else { return .refused("this cluster is not a standby cluster") }
         guard source.end == nil else {
             return CommandAnswer(verdict: .accepted, lines: ["the promotion has begun"])
         }
@@ -34,18 +34,20 @@ extension Node {
             return .tryAgain("a standby of the source has WAL that has not arrived here yet")
         }
         let shutdown =
-            look.shutdownTime.map { ["the WAL here ends with the source's shutdown at \($0)"] } ?? []
+            look.shutdownTime.map { ["the received WAL ends with the source's shutdown at \($0)"] } ?? []
         guard force || losses.isEmpty else {
             let remedy =
                 look.server?.isPrimary == true
                 ? "Demote the source, or shut it down cleanly"
-                : "Let the source run until `matriarch status --check` passes here, and shut it down cleanly"
+                : "Let the source run until `matriarch status --check` passes on this cluster, and "
+                    + "shut it down cleanly"
             return .refused(
-                (shutdown + losses).joined(separator: "; ") + ". \(remedy), or agree with --force")
+                (shutdown + losses).joined(separator: "; ") + ". \(remedy), or accept the risk with --force")
         }
         let steps = [
-            "the cluster leaves the source at \(end), and a member with that WAL is promoted",
-            "unless the source is demoted, drop the slot \(document.sourceSlot) there if it runs again",
+            "the cluster stops following the source at \(end), and a member with that WAL is promoted",
+            "unless the source is demoted, drop the slot \(document.sourceSlot) on the source if "
+                + "the source runs again",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -58,7 +60,7 @@ extension Node {
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum
         }
-        let told = ["the cluster leaves the source at \(end) (asked by command)"] + shutdown + losses
+        let told = ["the cluster stops following the source at \(end) (asked by command)"] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
@@ -87,10 +89,12 @@ extension Node {
     private func losses(ofLeavingAt end: Position, _ look: SourceView) -> [String] {
         var losses: [String] = []
         if let server = look.server, server.isPrimary {
-            losses.append("the source \(server.host) still takes writes, and none of them will arrive here")
+            losses.append(
+                "the source \(server.host) still accepts writes, and this cluster will not receive them")
         } else if look.shutdown == nil {
             losses.append(
-                "the WAL here does not end with a shutdown of the source, whose last commits may be missing")
+                "the received WAL does not end with a shutdown of the source, so the source's "
+                    + "last commits may be missing")
         } else if let doubt = leadership?.source.proof.doubt(aboutShutdownAt: end) {
             losses.append("the source may have run after its shutdown, and commits may be missing (\(doubt))")
         }
@@ -98,7 +102,7 @@ extension Node {
             losses.append("at least \(end.lsn.behind(seen.lsn)) bytes of the source's WAL are missing here")
         }
         if look.server?.isPrimary != true {
-            losses += look.doubts.map { "the source may still take writes (\($0))" }
+            losses += look.doubts.map { "the source may still accept writes (\($0))" }
         }
         if sourceMismatch != nil { losses.append("the source's WAL differs from this cluster's") }
         return losses + [look.mismatch].compactMap(\.self)

@@ -44,16 +44,16 @@ extension Node {
             let system = document.systemIdentifier, server.systemIdentifier != system
         else {
             return .refused(
-                "a standby cluster has the version of its source: upgrade the source first, or run "
-                    + "`matriarch cluster promote`")
+                "a standby cluster must run the same PostgreSQL version as its source: upgrade "
+                    + "the source first, or run `matriarch cluster promote`")
         }
         guard majors.upperBound == programs.major else {
-            return .refused("the source runs PostgreSQL \(majors.upperBound): --to must name that")
+            return .refused("the source runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
         }
         let lines = [
             "all members stop PostgreSQL \(majors.lowerBound). The leader clones \(server.host), "
                 + "and the others clone the leader",
-            "until then the cluster serves no reads, and can't be promoted",
+            "until the clone is complete, the cluster serves no reads, and can't be promoted",
             "each member keeps its old data in <data_directory>.previous until its new copy streams",
         ]
         if dryRun { return CommandAnswer(verdict: .accepted, lines: lines, target: me) }

@@ -132,7 +132,7 @@ public struct SourceView: Hashable, Codable, Sendable {
         /// The end of that primary's WAL at the last of them.
         public var primaryAt: Position?
         /// Why that primary may have started again since.
-        public var lapse: String? = "this leader has not streamed from its primary"
+        public var lapse: String? = "this leader has not streamed from the source's primary"
 
         public init() {}
     }
@@ -174,7 +174,9 @@ public struct SourceView: Hashable, Codable, Sendable {
     }
 
     /// Why there is no `server`.
-    var silence: String { doubts.isEmpty ? "Postgres does not run there" : doubts.joined(separator: "; ") }
+    var silence: String {
+        doubts.isEmpty ? "Postgres is not running on the source" : doubts.joined(separator: "; ")
+    }
 
     public init() {}
 }

@@ -6,10 +6,12 @@ import Consensus
 extension Rule {
     static let unfollowedSource = Rule(
         name: "unfollowed-source",
-        why: "A cluster that is told to follow a source, and can't, must not take writes beside that source.",
+        why: "A cluster that has standby_source set but does not follow that source refuses writes, "
+            + "to prevent a split brain.",
         remedy:
-            "to follow the source, run `matriarch cluster demote`; to take writes here, make sure that the "
-            + "other site takes none, then remove standby_source and restart the agents that have it",
+            "to follow the source, run `matriarch cluster demote`; to accept writes on this "
+            + "cluster, make sure that the other site accepts none, then remove standby_source and "
+            + "restart the agents on which it was set",
         applies: { node in
             // Another member's setting stops no primary that runs.
             node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)
@@ -19,7 +21,8 @@ extension Rule {
 
     static let recordFormerSource = Rule(
         name: "record-former-source",
-        why: "A promoted cluster must tell the standby_source of before its promotion from a new one.",
+        why: "A promoted cluster records its former source, to distinguish a leftover standby_source "
+            + "setting from a new one.",
         applies: { $0.isLeader && $0.nextFormerSource != nil && $0.isOpen && $0.raft.canPropose },
         action: { node in node.nextFormerSource.map { .propose($0.document, $0.text) } ?? .wait(nil) })
 }
@@ -64,7 +67,7 @@ extension Node {
         guard var document, document.source == nil else { return nil }
         if isPartnerGone {
             document.partner = nil
-            return (document, "the other site has not answered for a week, and is no longer asked")
+            return (document, "the other site has not answered for a week, and is no longer checked")
         }
         if document.lacksFormerSource {
             guard namedSources.allSatisfy({ $0 != nil }) else { return nil }
@@ -93,10 +96,10 @@ extension Node {
         }
         guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
         if member == me, let successor = partner.successor {
-            return "\(successor) in standby_source was promoted and accepts writes: no primary opens here, "
-                + "since both sites would take writes"
+            return "\(successor) in standby_source was promoted and accepts writes: this cluster "
+                + "refuses writes, to prevent a split brain"
         }
-        return "standby_source is set on \(member), but the cluster is not demoted: no primary opens here, "
-            + "since both sites would take writes"
+        return "standby_source is set on \(member), but the cluster is not demoted: this cluster "
+            + "refuses writes, to prevent a split brain"
     }
 }

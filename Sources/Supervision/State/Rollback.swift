@@ -110,7 +110,8 @@ extension Node {
         let names = restored.map(\.name).joined(separator: ", ")
         return .init(
             reason:
-                "\(names) can't vote: other members have seen a newer state file under that name",
+                "\(names) can't vote: restored to an older state (other members have seen a "
+                + "newer state file for the same member)",
             remedy: Node.rollbackRemedy)
     }
 
@@ -150,9 +151,9 @@ extension Node {
         rollback.accept(verdict)
         record(
             .rolledBack, .alarm,
-            "\(sender.member) has seen version \(verdict.reached) of this member's state file, but it "
-                + "started with version \(store.ledger.began): it was restored to an older state, and must "
-                + "not vote with it"
+            "\(sender.member) has seen version \(verdict.reached) of this member's state file, "
+                + "but this member started with version \(store.ledger.began): it was restored to an "
+                + "older state, and must not vote in that state"
         )
         persist()
     }

@@ -90,19 +90,24 @@ extension Node {
         let standbys = document.members.filter { $0.kind == .data && $0.id != me }.map { member in
             if member.id == upgrade.reserve {
                 let able = upgrade.awaited.compactMap(document.member).filter { !$0.neverLeads }
-                let risk = ". Until then no standby outside the zone of \(me) can take over"
-                return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), stopped, until "
-                    + "`matriarch upgrade finish`; `matriarch upgrade rollback` goes back to it"
+                let risk =
+                    ". Until the upgrade is finished, no standby outside the zone of \(me) can take over"
+                return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), and stays stopped "
+                    + "until `matriarch upgrade finish`; `matriarch upgrade rollback` returns to that "
+                    + "data"
                     + (isLastOutsideZone(member.id, among: able) ? risk : "")
             }
             return upgrade.awaited.contains(member.id)
-                ? "\(member.id) links its own files, and follows"
-                : "\(member.id) is not waited for: it is cloned again unless it has all WAL"
+                ? "\(member.id) is upgraded by hard-linking its own data files, and then follows the primary"
+                : "\(member.id) is not waited for: it will be cloned again unless it has received all WAL"
         }
         let wayBack =
-            "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has started, the "
-            + "only way back is a backup from before"
-        return ["clients are held while \(me) runs pg_upgrade --link from \(upgrade.from) to \(upgrade.to)"]
+            "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has "
+            + "started, the only way to roll back is to restore a backup taken before the upgrade"
+        return [
+            "new client connections are held while \(me) runs pg_upgrade --link from \(upgrade.from) "
+                + "to \(upgrade.to)"
+        ]
             + standbys + (upgrade.reserve == nil ? [wayBack] : [])
     }
 
@@ -120,10 +125,15 @@ extension Node {
         guard upgrade.phase == .switched else { return .refused("nothing to finish: \(upgrade.summary)") }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if !dryRun { drive(.propose(document.advancingUpgrade(to: .finished) { $0.failure = nil })) }
-        let lines = upgrade.reserve.map { ["\($0) changes to PostgreSQL \(upgrade.to), and follows"] } ?? []
+        let lines =
+            upgrade.reserve.map {
+                ["\($0) is upgraded to PostgreSQL \(upgrade.to), and then follows the primary"]
+            } ?? []
         return CommandAnswer(
             verdict: .accepted,
-            lines: lines + ["the data of PostgreSQL \(upgrade.from) is removed, and with it the way back"],
+            lines: lines + [
+                "the data of PostgreSQL \(upgrade.from) is removed, so a rollback is no longer possible"
+            ],
             target: upgrade.reserve)
     }
 
@@ -131,7 +141,7 @@ extension Node {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         if upgrade.phase.isUndecided {
             return .refused(
-                "the upgrade is under way: `matriarch upgrade cancel` ends it, and loses no write")
+                "the upgrade is under way: `matriarch upgrade cancel` cancels it without losing any writes")
         }
         guard upgrade.phase == .switched else { return .refused("nothing to roll back: \(upgrade.summary)") }
         if let reserveObstacle { return .refused(reserveObstacle) }
@@ -141,9 +151,9 @@ extension Node {
         }
         if !dryRun { drive(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
         let lines = [
-            "every write that PostgreSQL \(upgrade.to) has taken since the upgrade is lost",
+            "every write that PostgreSQL \(upgrade.to) has accepted since the upgrade is lost",
             "\(upgrade.reserve?.name ?? "") becomes the primary with PostgreSQL \(upgrade.from)",
-            "the other members are cloned from it; until then it has no standby",
+            "the other members are cloned from that primary, which has no standby until a clone is complete",
         ]
         return CommandAnswer(verdict: .accepted, lines: lines, target: upgrade.reserve)
     }
@@ -158,15 +168,19 @@ extension Node {
             }
             let limit =
                 others.count == 1
-                ? "the cluster can't bear the loss of both \(document.primary?.member.name ?? "") and "
-                    + "\(others[0].id), and with one of them lost every write is on one disk"
+                ? "the cluster can't survive the loss of both "
+                    + "\(document.primary?.member.name ?? "") and \(others[0].id), and if one of them "
+                    + "is lost, every write is stored on only one disk"
                 : "the cluster has one standby less"
             warnings.append(
-                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), stopped, and can't take over: "
-                    + "\(limit); run `matriarch upgrade finish` or `matriarch upgrade rollback`")
+                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), is stopped, and can't "
+                    + "take over: \(limit); run `matriarch upgrade finish` or `matriarch upgrade "
+                    + "rollback`")
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
-            warnings.append("the last step of the change of version fails, and is tried again: \(failure)")
+            warnings.append(
+                "the last step after the change of PostgreSQL version failed, and will be tried "
+                    + "again: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append("the planner's statistics are being gathered: queries may be slow until then")
         }

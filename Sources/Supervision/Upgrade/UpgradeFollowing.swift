@@ -4,7 +4,7 @@ import Consensus
 
 extension Rule {
     static let undoUpgrade = Rule(
-        name: "undo-upgrade", why: "The upgrade did not come about, so the old data is made usable again.",
+        name: "undo-upgrade", why: "The upgrade was not completed, so the old data is made usable again.",
         applies: { $0.mustUndo },
         action: { $0.mayTry(.undoUpgrade) ? $0.orderForStage(.undo) : .wait($0.failureText) })
 
@@ -15,7 +15,8 @@ extension Rule {
 
     static let relink = Rule(
         name: "relink",
-        why: "A standby that has replayed all of the old WAL stops, and links its files for the new version.",
+        why: "A standby that has replayed all of the old WAL stops, and hard-links its data files for "
+            + "the new version.",
         applies: { $0.mayRelink },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
@@ -30,20 +31,24 @@ extension Rule {
 
     static let awaitUpgrade = Rule(
         name: "await-upgrade",
-        why: "Until an upgrade is switched, abandoned or rolled back, no Postgres is started or promoted.",
+        why: "Postgres is not started or promoted until the upgrade has switched to the new version, "
+            + "is abandoned or is rolled back.",
         remedy:
             "bring back a majority of the voters, if one is missing; otherwise the upgrade ends by itself",
         applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
     static let stopOtherSystem = Rule(
-        name: "stop-other-system", why: "Data from before an upgrade or a rollback serves no clients.",
+        name: "stop-other-system",
+        why: "Postgres is stopped, because data from before an upgrade or a rollback must not be "
+            + "served to clients.",
         applies: { $0.holdsOtherSystem && $0.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let install = Rule(
         name: "install",
-        why: "The new data replaces the old once the state file says that it is the cluster's.",
+        why: "The upgraded data directory replaces the old one once the state file records that the "
+            + "cluster has switched to it.",
         applies: { $0.mustInstall },
         action: { node in
             if node.store.data.system != node.document?.systemIdentifier { return .write(node.installRecord) }
@@ -51,7 +56,9 @@ extension Rule {
         })
 
     static let leaveToOwnSystem = Rule(
-        name: "leave-to-own-system", why: "A member with data of another version passes the leadership on.",
+        name: "leave-to-own-system",
+        why: "A member whose data is of another PostgreSQL version hands the "
+            + "leadership to another member.",
         applies: { node in
             node.holdsOtherSystem && node.isLeader && !node.isReserve && !node.isAlone
                 && (!node.view.followsSource || node.nextHead != nil)
@@ -65,7 +72,7 @@ extension Rule {
 
     static let keepReserve = Rule(
         name: "keep-reserve",
-        why: "One standby keeps the old data, stopped, for `matriarch upgrade rollback`.",
+        why: "One standby stays stopped and keeps the old data for `matriarch upgrade rollback`.",
         applies: { $0.isReserve && !$0.isLeader },
         action: { .wait($0.upgradeRefusal ?? $0.postgres.report?.unusable ?? "its data can't be read") })
 
@@ -79,9 +86,12 @@ extension Rule {
             let reason = node.upgradeRefusal ?? ""
             if node.isReplayPaused {
                 return .wait(
-                    "\(reason), and its replay was paused: remove <data_directory>.paused to clone it")
+                    "\(reason), and its replay was paused: remove <data_directory>.paused to let "
+                        + "this member be cloned again")
             }
-            guard node.isSourceReachable else { return .wait("\(reason), and no primary is open to clone") }
+            guard node.isSourceReachable else {
+                return .wait("\(reason), and no primary is available to clone from")
+            }
             var record = node.cloningRecord
             record.divergence = nil
             return .giveUp(record, reason)

@@ -5,7 +5,7 @@ import Consensus
 extension Rule {
     static let callOffUpgrade = Rule(
         name: "call-off-upgrade",
-        why: "pg_upgrade and relinking are cancelled when the upgrade can't go on or the node stops.",
+        why: "pg_upgrade and relinking are cancelled when the upgrade can't continue or the node stops.",
         applies: { node in
             guard let job = node.jobs.foreground, !job.isCancelled, case .upgrade(let plan) = job.order
             else { return false }
@@ -15,18 +15,20 @@ extension Rule {
             case .prepare, .install, .undo, .tend, .tidy: return false
             }
         },
-        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade does not go on here") })
+        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade is not continuing on this member") })
 
     static let abandonUpgrade = Rule(
         name: "abandon-upgrade",
-        why: "Before the switch, any failure or change of the leader ends an upgrade with the old version.",
+        why: "A failure or a leader change before the switch to the new version abandons the upgrade; "
+            + "the old version stays.",
         applies: { $0.upgradeObstacle != nil && $0.raft.canPropose },
         action: { node in node.advanceUpgrade(to: .abandoned) { $0.failure = node.upgradeObstacle?.bounded } }
     )
 
     static let prepareUpgrade = Rule(
         name: "prepare-upgrade",
-        why: "What can be done while clients write is done before the primary stops.",
+        why: "The upgrade is prepared as far as possible while clients can still write, before the "
+            + "primary stops.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step != .prepared
                 && node.jobs.upgrade == nil && node.upgradeObstacle == nil
@@ -34,7 +36,7 @@ extension Rule {
         action: { $0.upgradeOrder(.prepare) })
 
     static let holdClients = Rule(
-        name: "hold-clients", why: "The upgrade is prepared, so all members hold their clients.",
+        name: "hold-clients", why: "The upgrade is prepared, so all members hold new client connections.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
                 && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
@@ -74,13 +76,14 @@ extension Rule {
         })
 
     static let switchVersion = Rule(
-        name: "switch-version", why: "The new data becomes the cluster's when the standbys have it on disk.",
+        name: "switch-version",
+        why: "The cluster switches to the upgraded data when the standbys have it on disk.",
         applies: { $0.ledUpgrade?.phase == .relinking && $0.raft.canPropose && $0.standbysToRelink.isEmpty },
         action: { node in node.document.map { .propose($0.switchingVersion(), "") } ?? .wait(nil) })
 
     static let rollBackVersion = Rule(
         name: "roll-back-version",
-        why: "No primary of the new version runs any more, so the old data becomes the cluster's again.",
+        why: "No primary of the new version runs any more, so the cluster switches back to the old data.",
         applies: { $0.view.upgrade?.phase == .rollingBack && $0.isLeader && $0.raft.canPropose },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -93,7 +96,8 @@ extension Rule {
 
     static let tendUpgrade = Rule(
         name: "tend-upgrade",
-        why: "After a change of version the planner needs statistics, and the repository the new version.",
+        why: "After a change of PostgreSQL version, planner statistics are gathered and the backup "
+            + "repository is updated.",
         applies: { node in
             guard let upgrade = node.view.upgrade, upgrade.former != nil, !upgrade.isTended else {
                 return false
@@ -140,21 +144,23 @@ extension Node {
         if let failure = upgrading.failure { return "on \(me): \(failure)" }
         switch upgrade.phase {
         case .preparing:
-            if document?.switchover != nil { return "a switchover came first" }
+            if document?.switchover != nil { return "a switchover was started first" }
             if jobs.upgrade == nil, now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
                 let backlog = backlog(among: upgrade.awaited)
             {
                 return backlog
             }
-            return isOpen ? nil : "\(me) is no longer open as primary"
+            return isOpen ? nil : "\(me) no longer accepts writes as primary"
         case .stopping:
             if isAlive { return nil }
             if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
             let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
             return waited < upgradeTimeout
-                ? nil : standbysBehindStop.first.map { "\($0) lacks the last WAL" }
+                ? nil : standbysBehindStop.first.map { "\($0) has not received the primary's last WAL" }
         case .relinking where now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout:
-            return standbysToRelink.first.map { "\($0) has not relinked in time" }
+            return standbysToRelink.first.map {
+                "\($0) did not link its data files for the new version in time"
+            }
         case .relinking where now - upgrading.since >= upgradeTimeout && raft.canPropose:
             // A standby may be heard and yet hear nothing, as after a change of its address.
             let deaf = standbysToRelink.first { !raft.holdsNewest($0) }
@@ -221,7 +227,7 @@ extension Node {
             return "\(reserve) no longer has the old data"
         }
         if record.neverLeads || record.isLeaving || record.region != document.primaryRegion {
-            return "\(reserve), which keeps the old data, may not lead"
+            return "\(reserve), which keeps the old data, may not become the primary"
         }
         return document.voters.current.contains(reserve) && !document.voters.isJoint
             ? nil : "\(reserve), which keeps the old data, has no vote"

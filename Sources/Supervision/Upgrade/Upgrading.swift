@@ -173,16 +173,17 @@ extension UpgradeStatus {
     public var summary: String {
         let name = "the upgrade to PostgreSQL \(to)"
         switch phase {
-        case .preparing: return "\(name) is being prepared; clients go on writing"
-        case .stopping: return "clients are held, and the primary stops for \(name)"
-        case .converting: return "pg_upgrade runs on the primary"
-        case .relinking: return "the standbys link their files for PostgreSQL \(to)"
+        case .preparing: return "\(name) is being prepared; clients can still write"
+        case .stopping: return "new client connections are held, and the primary is stopping for \(name)"
+        case .converting: return "pg_upgrade is running on the primary"
+        case .relinking: return "the standbys are linking their data files for PostgreSQL \(to)"
         case .switched:
             return (failure.map { "the rollback is abandoned: \($0); " } ?? "")
                 + "the cluster is on PostgreSQL \(to)"
         case .finished: return "\(name) is finished"
         case .abandoned: return "\(name) is abandoned, and no write is lost: \(failure ?? "")"
-        case .rollingBack: return "clients are held, and the primary stops for the rollback"
+        case .rollingBack:
+            return "new client connections are held, and the primary is stopping for the rollback"
         case .rolledBack: return "\(name) is rolled back: the cluster is on PostgreSQL \(from)"
         }
     }
