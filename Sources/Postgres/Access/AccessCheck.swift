@@ -71,7 +71,7 @@ extension PostgresInstance {
                 let verdict = rule?.isReject == false ? "allowed" : "refused"
                 let cause = line.map { " by line \($0) (\(rule?.method ?? ""))" } ?? ""
                 remarks.append(
-                    "on \(member), which has no data, a client of \(client.host) is \(verdict)\(cause)")
+                    "on \(member), which has no data, a client from \(client.host) is \(verdict)\(cause)")
             }
         }
         return remarks
@@ -94,7 +94,9 @@ extension PostgresInstance {
         return AccessDecision(
             allowed: !rule.isReject, line: number, text: (written ?? rule.line).forEverybody,
             method: rule.method,
-            remark: isDirectOnly ? "this holds only at port \(port), not through a proxy" : nil)
+            remark: isDirectOnly
+                ? "this applies only to direct connections to port \(port), not to those through a proxy"
+                : nil)
     }
 
     /// The generated pg_hba and pg_ident.

@@ -97,7 +97,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
             if name.dropFirst().contains("@"), !Files.exists(path) {
                 throw AccessError(
                     file: place.file, line: place.line,
-                    "\(word.name) is a placeholder of initdb's template: take a server's pg_hba.conf"
+                    "\(word.name) is a placeholder of initdb's template: use the pg_hba.conf of a real server"
                 )
             }
             let before = expanded.count
@@ -138,7 +138,9 @@ public struct AccessFile: Hashable, Codable, Sendable {
             return AccessError(file: place.file, line: place.line, "\(path): \(reason)")
         }
         fileCount += 1
-        if depth > Self.deepest { throw failure("files may include each other at most \(Self.deepest) deep") }
+        if depth > Self.deepest {
+            throw failure("includes may be nested at most \(Self.deepest) levels deep")
+        }
         if fileCount > Self.mostFiles { throw failure("at most \(Self.mostFiles) files may be included") }
         let bytes: [UInt8]
         do { bytes = try Files.readAll(path, limit: 4 * AccessPolicy.mostBytes) } catch {
@@ -152,7 +154,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
     private static func decode(_ bytes: [UInt8]) throws(AccessError) -> String {
         if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) || bytes.prefix(4).contains(0)
         {
-            throw AccessError("the file is UTF-16, UTF-32 or no text: save it as UTF-8")
+            throw AccessError("the file is UTF-16, UTF-32 or not a text file: save it as UTF-8")
         }
         let saved = bytes.withoutByteOrderMark
         // Beside LF, Postgres takes CR for a blank.

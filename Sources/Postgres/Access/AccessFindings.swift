@@ -8,7 +8,9 @@ extension PostgresInstance {
         do {
             let generated = try Files.readText(AccessRules.hbaFile(self))
             if let failure = AccessRules.failure(in: generated) {
-                let remedy = "correct the rules with `matriarch access set`, or this machine and restart it"
+                let remedy =
+                    "correct the rules with `matriarch access set`, or fix the cause on this machine and "
+                    + "restart the member"
                 findings.append(Finding(.alarm, "access", failure, remedy: remedy))
             }
             let rules = try HBARule.all(in: generated)
@@ -32,7 +34,9 @@ extension PostgresInstance {
         else { return [] }
         return [
             Finding(
-                .warning, "access", "line \(line) of the rules is hostssl, and matches no client: ssl is off",
+                .warning, "access",
+                "line \(line) of the access rules is a hostssl rule, which matches no client because ssl "
+                    + "is off",
                 remedy: "matriarch config set tls=on")
         ]
     }
@@ -44,7 +48,7 @@ extension PostgresInstance {
                 return nil
             }
             return Finding(
-                .warning, "access", "in line \(line) of the rules, \(problem)",
+                .warning, "access", "in line \(line) of the access rules, \(problem)",
                 remedy: "correct the name in DNS or /etc/hosts, or write the host's address")
         }
     }
@@ -61,7 +65,9 @@ extension PostgresInstance {
                 "access",
                 "the superuser \(role.name) may log in from anywhere"
                     + (line.map { ", by line \($0) of the rules (\(rule.method))" } ?? ": no rules are set"),
-                remedy: "matriarch access show > rules.conf; name the networks for \(role.name) there; "
+                remedy:
+                    "matriarch access show > rules.conf; in that file, list the networks that "
+                    + "\(role.name) may log in from; "
                     + "matriarch access set rules.conf")
             if rule.method == "trust" { finding.isAdvice = nil }
             return finding
@@ -80,9 +86,11 @@ extension PostgresInstance {
             Finding(
                 .note, "slots",
                 "the physical slot \(row[0] ?? "") is on this member only: after a failover the new "
-                    + "primary has kept no WAL for its consumer, and here it keeps WAL until it is dropped",
+                    + "primary has kept no WAL for its consumer, and on this member the slot keeps WAL "
+                    + "until it is dropped",
                 remedy:
-                    "let the consumer name all members at port \(port) with target_session_attrs=primary, "
+                    "have the consumer list all members as hosts, at port \(port) with "
+                    + "target_session_attrs=primary, "
                     + "and create its slot where it is missing (pg_receivewal --create-slot --if-not-exists)")
         }
     }

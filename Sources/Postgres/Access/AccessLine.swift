@@ -75,7 +75,10 @@ package struct AccessLine {
     private mutating func split(_ bytes: [UInt8]) throws(AccessError) {
         if let control = bytes.first(where: { $0 < 0x20 && $0 != 0x09 }) {
             throw AccessError(
-                line: number, "it holds the control character \(control): save it as text with LF or CRLF")
+                line: number,
+                "the line contains the control character \(control): save the file as plain text with LF "
+                    + "or CRLF line endings"
+            )
         }
         var rest = bytes[...]
         var continuesField = false
@@ -107,8 +110,9 @@ package struct AccessLine {
         if let odd = String(decoding: bare, as: UTF8.self).unicodeScalars.first(where: Self.isMisleading) {
             throw AccessError(
                 line: number,
-                "Postgres would take the character U+\(String(odd.value, radix: 16, uppercase: true)) for "
-                    + "part of a name: write plain spaces and straight double quotes")
+                "Postgres would read the character U+\(String(odd.value, radix: 16, uppercase: true)) as "
+                    + "part of a name: write plain spaces and straight double quotes"
+            )
         }
         return AccessWord(
             raw: String(decoding: raw, as: UTF8.self), value: .init(decoding: value, as: UTF8.self))

@@ -57,7 +57,7 @@ package struct AccessRules {
         for name in configuration.credentials.roles where name.contains(where: { $0 == "\"" || $0.isNewline })
         {
             throw PostgresError.refused(
-                "writing pg_hba", "the role name '\(name)' holds a quote or a line break")
+                "writing pg_hba", "the role name '\(name)' contains a quote or a line break")
         }
         // For a name in pg_hba, Postgres would look up each client's address before it compares the role.
         var own = configuration.security?.access == nil ? OwnNetworks() : try OwnNetworks.read()

@@ -63,13 +63,19 @@ extension PostgresInstance {
         if let problem = rule.unmatchedName(own) { return AccessError(line: line, problem) }
         if rule.kind != .local, rule.method == "ident" {
             return AccessError(
-                line: line, "ident works only at port \(port): through a proxy this line rejects its clients")
+                line: line,
+                "ident works only for direct connections to port \(port): this line rejects clients that "
+                    + "connect through a proxy"
+            )
         }
         if let map = rule.options.first(where: { $0.name == "map" })?.setting,
             !client.maps.contains(where: { $0.fields[0][0].spells(map) })
         {
             return AccessError(
-                line: line, "there is no map \(map), so nobody passes: give it with --ident FILE")
+                line: line,
+                "there is no map \(map), so nobody can log in by this line: provide the user name map "
+                    + "with --ident FILE"
+            )
         }
         guard rule.kind != .local, rule.method == "trust" else { return nil }
         return AccessError(line: line, "trust lets these clients in without a password")

@@ -50,7 +50,8 @@ package struct ClientClasses {
                     line: rule.line.number,
                     "a rule is repeated for each smaller network that other rules name, and that makes more "
                         + "than \(Self.mostLines) lines or \(Self.mostBytes) bytes: write `all` as the "
-                        + "address of rules for everybody, or name fewer networks")
+                        + "address in rules that apply to all clients, or name fewer networks"
+                )
             }
         }
         hbaLines = [Self.refusal(of: Self.blankAlias)] + hbaLines + [Self.refusal(of: Self.range)]

@@ -18,11 +18,12 @@ package struct ClientRules {
             if let reason = Self.refusal(to: rule) { throw AccessError(line: rule.line.number, reason) }
         }
         if Set(rules.compactMap(\.hostName)).count > HostAddresses.mostNames {
-            throw AccessError("rules may have at most \(HostAddresses.mostNames) host names: write networks")
+            throw AccessError(
+                "rules may have at most \(HostAddresses.mostNames) host names: use network addresses instead")
         }
         if rules.isEmpty {
             throw AccessError(
-                "there is no rule: `matriarch access reset` goes back to the default, and "
+                "there is no rule: `matriarch access reset` restores the default rules, and "
                     + "`host all all all reject` refuses everybody")
         }
         do { maps = try AccessLine.all(in: ident).filter { !$0.fields.isEmpty } } catch {
@@ -37,18 +38,19 @@ package struct ClientRules {
         try self.init(rules: policy.rules, ident: policy.ident)
     }
 
-    private static let unread = "a list of names with @ must be read by `matriarch access set`"
+    private static let unread = "a list of names in an @file can only be loaded with `matriarch access set`"
 
     package static func refusal(to rule: HBARule) -> String? {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return
-                "the value of \(hidden.name) is hidden: take the rules from `matriarch access show` as root"
+                "the value of \(hidden.name) is masked: run `matriarch access show` as root to get the "
+                + "rules with the real value"
         }
         if let name = rule.hostName, name.hasPrefix(".") {
             return
-                "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't look "
-                + "a client up: write whole host names, or a network such as 10.1.0.0/16"
+                "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't "
+                + "look up a client's host name: write whole host names, or a network such as 10.1.0.0/16"
         }
         if let name = rule.hostName, !Config.PeerAddress.isHost(name) {
             return "\"\(name)\" is neither a host name nor an address such as 10.1.2.3/32"
@@ -66,22 +68,24 @@ package struct ClientRules {
         if line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         let name = line.fields[0][0].value
         return AccessRules.ownMaps.contains(name)
-            ? "the map \(name) is the agents' own: take another name" : nil
+            ? "the map \(name) is reserved for Matriarch's agents: choose another name" : nil
     }
 
     /// Before version 16, Postgres takes these words for plain names without an error, and so a `reject`
     /// would match nobody.
     package func check(on version: PostgresVersion) throws(AccessError) {
         guard version.major < 16 else { return }
-        let need = "needs PostgreSQL 16, and this is \(version.major): list the names"
+        let need = "needs PostgreSQL 16, but this server has version \(version.major): list the names instead"
         if let rule = rules.first(where: { ($0.databases + $0.users).contains { $0.pattern != nil } }) {
             throw AccessError(line: rule.line.number, "a regular expression \(need)")
         }
         for map in maps {
             let role = map.fields[2][0]
             guard role.pattern != nil || role.group != nil || role.isKeyword("all") else { continue }
-            throw AccessError(line: map.number, "all, a group or a regular expression as role \(need)")
-                .inIdent
+            throw AccessError(
+                line: map.number, "using `all`, a group or a regular expression as the role \(need)"
+            )
+            .inIdent
         }
     }
 

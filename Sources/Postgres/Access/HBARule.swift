@@ -65,7 +65,7 @@ package struct HBARule {
         guard method.count == 1, Self.methods.contains(method[0].value) else {
             throw wrong(
                 "invalid authentication method \"\(method.map(\.name).joined(separator: ","))\": the form is "
-                    + "\(form), with one of \(Self.methods.joined(separator: ", "))")
+                    + "\(form), where METHOD is one of \(Self.methods.joined(separator: ", "))")
         }
         guard rest.dropFirst().joined().allSatisfy({ $0.setting != nil }) else {
             throw wrong("an option is not NAME=VALUE: put a value with spaces or commas in double quotes")
@@ -78,7 +78,8 @@ package struct HBARule {
     ) throws(AccessError) -> Address {
         let field = rest.removeFirst()
         guard field.count == 1 else {
-            throw AccessError(line: line, "a rule has one address: write a line for each")
+            throw AccessError(
+                line: line, "a rule may have only one address: write a separate line for each address")
         }
         let word = field[0]
         if word.isKeyword("all") { return .all }
@@ -89,7 +90,8 @@ package struct HBARule {
         if parts.count == 2 {
             guard let host, let length = Int(parts[1]), (0...host.length).contains(length) else {
                 throw AccessError(
-                    line: line, "invalid address \"\(word.name)\": write one such as 10.1.0.0/16 or fd00::/64"
+                    line: line,
+                    "invalid address \"\(word.name)\": write an address such as 10.1.0.0/16 or fd00::/64"
                 )
             }
             return .network(IPNetwork(host.bytes, length: length))
@@ -101,7 +103,8 @@ package struct HBARule {
         guard let network = IPNetwork(host.bytes, mask: mask.bytes) else {
             throw AccessError(
                 line: line,
-                "the mask \(next[0].value) is not contiguous, or not of the address's family: write a line "
+                "the mask \(next[0].value) is not contiguous, or is not of the same IP version as the "
+                    + "address: write a line "
                     + "for each network, such as 10.1.0.0/16")
         }
         return .network(network)

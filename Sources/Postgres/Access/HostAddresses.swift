@@ -99,7 +99,9 @@ package enum HostAddresses {
             do {
                 try Thread.start(name: "host-name") { take(lookUp(name), of: name) }.detach()
             } catch {
-                Log.warning("\(name) of the access rules is not looked up", [("error", "\(error)")])
+                Log.warning(
+                    "the host name \(name) in the access rules could not be looked up",
+                    [("error", "\(error)")])
                 take(nil, of: name)
             }
         }

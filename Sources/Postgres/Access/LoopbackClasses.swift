@@ -42,7 +42,10 @@ package struct LoopbackClasses {
             }
         }
         guard size > Self.mostBytes else { return }
-        Log.error("the access rules are too many to repeat, so some proxy members' local clients are refused")
+        Log.error(
+            "there are too many access rules to repeat them for each proxy member, so local clients of "
+                + "some proxy members are refused"
+        )
     }
 
     /// The alias that the proxy takes from this file.

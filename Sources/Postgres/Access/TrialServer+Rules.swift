@@ -11,7 +11,7 @@ extension TrialServer {
                 return try firstError(client, in: directory)
             }
         } catch {
-            Log.warning("the access rules could not be tried", [("error", "\(error)")])
+            Log.warning("the access rules could not be tested", [("error", "\(error)")])
             return "\(error)"
         }
         if let refusal { throw refusal }
@@ -78,7 +78,9 @@ extension TrialServer {
             let fatal = lines.first { $0.contains("FATAL:") }.map {
                 PostgresInstance.errorMessage(in: String($0))
             }
-            throw PostgresError.refused("the trial server", fatal ?? "\(run.failure ?? .unknown)")
+            throw PostgresError.refused(
+                "starting a temporary Postgres to test the access rules",
+                fatal ?? "\(run.failure ?? .unknown)")
         }
         // The trial server has no certificate, and Postgres loads a `hostssl` line all the same.
         let failure = lines.lazy.compactMap {

@@ -66,9 +66,10 @@ extension Accounts {
             throw PostgresError.refused(
                 doing,
                 owner == name
-                    ? "it is attached already; `matriarch detach` it first to give it a new password"
-                    : "there is a role of that name already, without a database of its own: choose another "
-                        + "name, or `matriarch user drop` it")
+                    ? "it is attached already; to give it a new password, run `matriarch detach` first"
+                    : "a role of that name already exists, without a database of its own: choose another "
+                        + "name, or remove the role with `matriarch user drop`"
+            )
         }
         if let owner, owner != detached {
             throw PostgresError.refused(
@@ -95,7 +96,8 @@ extension Accounts {
                 doing, "it is not attached: there is a role of that name, without a database of its own")
         }
         if try findRole(detached, doing) != nil {
-            throw PostgresError.refused(doing, "there is a role \(detached) already: drop or rename that")
+            throw PostgresError.refused(
+                doing, "there is a role \(detached) already: drop or rename that role")
         }
         let newName = try Identifier.quoted(detached)
         try shutOut(role)

@@ -279,7 +279,8 @@ public struct Accounts {
             """, [name, cluster == nil ? "t" : "f"])
         guard let row = rows.first, let oid = row[0] else { return nil }
         if row[2] == "t" || neededRoles.contains(name) {
-            throw PostgresError.refused(doing, "the cluster needs that role, or it is your own")
+            throw PostgresError.refused(
+                doing, "the cluster needs that role, or you are logged in as that role")
         }
         return Role(oid: oid, quoted: quoted, canLogin: row[1] == "t", isSuperuser: row[3] == "t")
     }
@@ -303,7 +304,7 @@ public struct Accounts {
                    + (select count(*) from pg_roles where oid = $1::oid and rolcanlogin)
             """
         while try session.query(ending, [oid], until: deadline).value != "0" {
-            if deadline.isPast { throw PostgresError(.timedOut, "ending the sessions") }
+            if deadline.isPast { throw PostgresError(.timedOut, "terminating the role's sessions") }
             Deadline.pause(.milliseconds(50))
         }
     }
@@ -321,7 +322,8 @@ enum Identifier {
 
     static func quoted(_ name: String) throws(PostgresError) -> String {
         guard !name.isEmpty, name.utf8.count <= longest, !name.utf8.contains(0) else {
-            throw PostgresError.refused("the name '\(name)'", "it must have 1 to \(longest) bytes, no NUL")
+            throw PostgresError.refused(
+                "the name '\(name)'", "it must be 1 to \(longest) bytes long and contain no NUL character")
         }
         // By scalars: a quote with an accent on it is another Character, and a quote to Postgres.
         return "\"" + name.unicodeScalars.map { $0 == "\"" ? "\"\"" : String($0) }.joined() + "\""

@@ -25,7 +25,7 @@ struct PageScan {
             }
             guard let bytes = Int(row[0]), let pages = UInt32(row[1]), let redo = LSN(row[2]),
                 let end = LSN(row[3])
-            else { throw .refused("asking for the size of pages", "the answer is \(row)") }
+            else { throw .refused("asking Postgres for its page size", "unexpected answer: \(row)") }
             // A page bears the end of its last record.
             let first = LSN(redo.bytes + 1)
             (pageBytes, pagesInFile, recent) = (bytes, pages, first...max(first, end))

@@ -77,7 +77,9 @@ public final class ClientFinder {
                 switch result {
                 case .success(let answer): done(answer)
                 case .failure(let error):
-                    warning.log("a client's session can't be looked up", [("error", error.description)])
+                    warning.log(
+                        "the agent can't look up a client's session in Postgres",
+                        [("error", error.description)])
                     done(nil)
                 }
             }

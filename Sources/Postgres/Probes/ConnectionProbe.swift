@@ -98,7 +98,9 @@ public final class ConnectionProbe: Sendable {
         guard row.count == 2, let used = row[0].flatMap({ Int($0) }), let most = row[1].flatMap({ Int($0) }),
             used >= most
         else { return nil }
-        return "all \(most) connection slots for users are taken: end sessions, pool them, or raise "
+        return
+            "all \(most) connection slots for users are taken: close some sessions, use a connection "
+            + "pooler, or raise "
             + "max_connections"
     }
 
@@ -109,11 +111,14 @@ public final class ConnectionProbe: Sendable {
         }
         if state == .cannotConnectNow || state.category == "57" { return nil }
         if state == .tooManyConnections {
-            return "all connection slots are taken, those for superusers too: end sessions, or raise "
+            return
+                "all connection slots are taken, including those reserved for superusers: close some "
+                + "sessions, or raise "
                 + "max_connections"
         }
         if state.isAuthorization {
-            return "Postgres refuses the agent's own role (\(state): \(error.message)): see that the role "
+            return
+                "Postgres refuses the agent's own role (\(state): \(error.message)): check that the role "
                 + "exists and may log in, and that nobody changed \(AccessRules.hbaFile(instance)) or "
                 + "\(AccessRules.identFile(instance))"
         }

@@ -89,7 +89,9 @@ public final class PostgresPoller: Sendable {
     private func followAddresses() {
         guard !HostAddresses.lastWritten(for: instance).isEmpty else { return }
         do { try Gate(instance: instance).followAddresses() } catch {
-            Log.warning("the standby does not learn of its upstream's addresses", [("error", "\(error)")])
+            Log.warning(
+                "the agent can't update the standby with the current addresses of its upstream server",
+                [("error", "\(error)")])
         }
     }
 

@@ -171,7 +171,7 @@ final class StatusQuery {
         let isUnfed = gate == .closed || last?.state == .standby && last?.streaming == false
         let replay = isUnfed ? try replay(session, deadline) : nil
         guard let facts = Facts(try session.query(repeated: Facts.question, until: deadline)) else {
-            throw PostgresError(.lost, "asking for the role", "no answer")
+            throw PostgresError(.lost, "asking Postgres whether it is a primary or a standby", "no answer")
         }
         var report = PostgresReport(state: facts.isRecovering ? .standby : .primary, takenAt: Self.now)
         report.systemIdentifier = facts.systemIdentifier

@@ -91,11 +91,11 @@ package struct OperatorTLS {
         case nil: return pair
         case .outOfDate(let reason):
             guard isNew else { return pair }
-            throw Failure("\(certificate) \(reason): clients that verify it would not get in")
+            throw Failure("\(certificate) \(reason): clients that verify the certificate could not connect")
         case .certificate(let reason):
-            throw Failure("\(certificate) is no usable certificate in PEM form: \(reason)")
+            throw Failure("\(certificate) contains no usable certificate in PEM form: \(reason)")
         case .key:
-            throw Failure("\(key) is no private key in PEM form, or it needs a passphrase")
+            throw Failure("\(key) is not a private key in PEM form, or it needs a passphrase")
         case .mismatch: throw Failure("\(key) is not the key of \(certificate)")
         }
     }
@@ -133,7 +133,7 @@ package struct OperatorTLS {
         // Opening a FIFO would never end.
         if path.contains(where: \.isNewline) || stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
         {
-            throw Failure("\(name) '\(path)' must be a regular file, with a name of one line")
+            throw Failure("\(name) '\(path)' must be a regular file, with no line break in its name")
         }
         do { return try Self.text(of: path) } catch {
             throw Failure("\(name) '\(path)': \(error.reason): \(OwnUser.name) must be able to read it")

@@ -35,7 +35,8 @@ package struct TLSPlan {
         settings["ssl_cert_file"] = pair?.certificate ?? files.server
         settings["ssl_key_file"] = pair?.key ?? files.server
         do { otherAuthorities = try own.authorities() } catch {
-            failures.append("\(error). Until then Postgres accepts no certificate of an application")
+            failures.append(
+                "\(error). Until this is fixed, Postgres accepts no client certificate from applications")
             settings["ssl_crl_file"] = ""
         }
         let replaced = pair == nil ? OperatorTLS.replaceable : ["ssl_ca_file"]
@@ -48,10 +49,11 @@ package struct TLSPlan {
         do { return try own.pair() } catch {
             let loaded = keepsLoaded ? SettingLine.operatorValues(in: files.settings) : [:]
             if let certificate = loaded["ssl_cert_file"], let key = loaded["ssl_key_file"] {
-                failures.append("\(error). Until then Postgres keeps the certificate that it has loaded")
+                failures.append(
+                    "\(error). Until this is fixed, Postgres keeps the certificate that it has loaded")
                 return OperatorTLS.Pair(certificate: certificate, key: key)
             }
-            failures.append("\(error). Until then clients see the agents' certificate")
+            failures.append("\(error). Until this is fixed, clients see Matriarch's built-in certificate")
             return nil
         }
     }

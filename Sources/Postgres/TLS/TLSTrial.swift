@@ -25,7 +25,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         let given = Dictionary(settings.map { ($0.name, $0.value) }) { $1 }
         let isOn = wanted ?? (TLSFiles(instance).state != nil)
         if isOn, let value = given["ssl"], !OperatorTLS.isTrue(value) {
-            return "ssl: it stays on while tls is on. To do without TLS: `matriarch config set tls=off`"
+            return "ssl can't be turned off while tls is on. To turn TLS off: `matriarch config set tls=off`"
         }
         let kept = OperatorTLS.shared(at: instance).filter { !reset.contains($0.key) }
         let own = OperatorTLS(instance, shared: kept.merging(given) { $1 })
@@ -39,7 +39,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         if isOn {
             guard own.preventsReload else { return nil }
             return "ssl_key_file has a passphrase, so Postgres could load no new certificate: set "
-                + "ssl_passphrase_command_supports_reload=on, or use a key without one"
+                + "ssl_passphrase_command_supports_reload=on, or use a key without a passphrase"
         }
         return instance.replicationTLS == nil ? refusalWithoutAgents(own) : nil
     }
@@ -56,7 +56,9 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             _ = try own.authorities()
             return nil
         } catch {
-            let remedy = wanted == false ? "add ssl=off" : "`matriarch config set tls=on`, which needs none"
+            let remedy =
+                wanted == false
+                ? "add ssl=off" : "run `matriarch config set tls=on`, which uses a built-in certificate"
             return "ssl=on needs a usable certificate while tls is off: \(error). Set ssl_cert_file and "
                 + "ssl_key_file, or \(remedy)"
         }

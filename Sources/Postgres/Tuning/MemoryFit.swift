@@ -24,14 +24,14 @@ package struct MemoryFit {
             }
             notes.append(
                 "shared_buffers = \(asked)MB does not fit into this machine's \(machine.memoryMegabytes) MB, "
-                    + "so the origin's \(Self.sized.joined(separator: ", ")) are not taken over")
+                    + "so the original server's values of \(Self.sized.joined(separator: ", ")) are not used")
         }
         if try value(of: "huge_pages") == "on", let pages = DryStart.hugeMegabytes,
             try pages <= bufferMegabytes()
         {
             try leaveOut(["huge_pages"])
             try override("huge_pages", "try")
-            notes.append("huge_pages is try, since this machine has too few")
+            notes.append("huge_pages is set to try, because this machine has too few huge pages")
         }
         return notes
     }

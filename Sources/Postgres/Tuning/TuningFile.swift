@@ -76,7 +76,8 @@ struct TuningWatch {
     mutating func hasDrifted(_ instance: PostgresInstance) -> Bool {
         guard nextLook.isPast else { return false }
         do { if try TuningFile(instance: instance).isOutdated() { return true } } catch {
-            warning.log("the size of this machine can't be read", [("error", "\(error)")])
+            warning.log(
+                "this machine's memory size, core count or disk size can't be read", [("error", "\(error)")])
         }
         nextLook = Deadline.after(Self.interval)
         return false

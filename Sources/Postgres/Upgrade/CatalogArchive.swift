@@ -154,7 +154,8 @@ struct CatalogArchive {
         for line in lines.dropFirst() {
             let words = line.split(separator: UInt8(ascii: " ")).map { String(Substring($0)) }
             guard words.count == 4, let place = places.first(where: { $0.name == words[0] }) else {
-                throw Impossible("it has no place for the primary's file '\(words.joined(separator: " "))'")
+                throw Impossible(
+                    "it has no matching directory for the primary's file '\(words.joined(separator: " "))'")
             }
             let old = "\(place.old)/\(words[1])"
             if words[3] == "optional", !Files.exists(old) { continue }

@@ -88,13 +88,15 @@ struct Conversion {
         let doing = "running pg_upgrade"
         guard var record = try files.record(of: plan), record.stage.step == .prepared else {
             if try files.record(of: plan)?.stage.step == .converted { return }
-            throw PostgresError.refused(doing, "\(files.place.directory) is not as it was prepared")
+            throw PostgresError.refused(
+                doing,
+                "\(files.place.directory) is not in the state that the preparation of the upgrade left it in")
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.
         if Files.exists(files.archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
             throw PostgresError.refused(
-                "the WAL from \(name) on is not archived", "repair the archive, and upgrade again")
+                "the WAL from \(name) on is not archived", "fix WAL archiving, then run the upgrade again")
         }
         let control = try ControlData.read(instance)
         let new = try newCluster(record, as: Files.readText(roleFile))

@@ -32,7 +32,10 @@ struct MissingFeatures {
                 .alarm, "extensions",
                 "\(name) lacks the extension \(lacking), which is used in "
                     + databases.joined(separator: ", "),
-                remedy: "install it for \(name) on this member; dropping it would delete its data")
+                remedy:
+                    "install the extension for \(name) on this member; dropping the extension would "
+                    + "delete its data"
+            )
         }
     }
 
@@ -58,7 +61,10 @@ struct MissingFeatures {
         try source.settings.filter { try value(of: $0.name) == nil }.map { setting, place in
             Finding(
                 .alarm, "settings", "\(name) has no setting \(setting), which \(place) sets",
-                remedy: "remove it there; `matriarch config reset \(setting)` if the cluster sets it")
+                remedy:
+                    "remove the setting from that file, or, if it is a cluster-wide setting, run "
+                    + "`matriarch config reset \(setting)`"
+            )
         }
     }
 
@@ -76,7 +82,10 @@ struct MissingFeatures {
                 return Finding(
                     .alarm, "libraries",
                     "\(name) can't load the \(setting) that \(place) sets: \(error.message)",
-                    remedy: "install the library for \(name) on this member, or remove it there")
+                    remedy:
+                        "install the library for \(name) on this member, or remove the library from that "
+                        + "setting"
+                )
             }
         }
     }
@@ -85,13 +94,14 @@ struct MissingFeatures {
     func origins(after old: PostgresVersion) throws -> [Finding] {
         let (setting, count) = ("max_active_replication_origins", source.subscriptions)
         guard let limit = try value(of: setting).flatMap({ Int($0) }), count > limit else { return [] }
-        let text = "\(name) begins with \(setting) = \(limit), and there are \(count) subscriptions"
-        let raise = "raise it with `matriarch config set` after the upgrade, and restart"
+        let text = "\(name) will start with \(setting) = \(limit), and there are \(count) subscriptions"
+        let raise = "raise \(setting) with `matriarch config set` after the upgrade, and restart"
         guard old.has(.upgradeKeepsLogicalReplication) else {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
         let remedy =
-            "pg_upgrade refuses more than \(limit). For the others, stop writes on their publishers, let "
+            "pg_upgrade refuses more than \(limit) subscriptions. For those above this limit, stop "
+            + "writes on their publishers, let "
             + "them catch up, and drop them; \(raise); create them again with copy_data = false; only "
             + "then resume the writes"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
@@ -105,7 +115,7 @@ struct MissingFeatures {
         return [
             Finding(
                 .warning, "settings",
-                "\(place) sets \(setting), and \(name) holds half as many locks with it",
+                "\(place) sets \(setting), and \(name) holds half as many locks with the same value",
                 remedy: "double the value, and restart before the upgrade")
         ]
     }

@@ -64,7 +64,7 @@ struct ScratchCluster {
         let result = Swift.Result { try work(try awaitSession(of: server)) }
         let exit = try server.stop(by: SIGINT, within: Self.startTimeout)
         let value = try result.get()
-        guard exit?.isSuccess == true else { throw failure(of: server, "stopping a trial server") }
+        guard exit?.isSuccess == true else { throw failure(of: server, "stopping a temporary test server") }
         return value
     }
 

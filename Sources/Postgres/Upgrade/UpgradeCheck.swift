@@ -70,7 +70,10 @@ public struct UpgradeCheck: Sendable {
             report.findings.append(Finding(.alarm, "upgrade", "\(error)"))
         }
         do { try removeLeftovers() } catch {
-            report.findings.append(Finding(.warning, "upgrade", "the check's files are left: \(error)"))
+            report.findings.append(
+                Finding(
+                    .warning, "upgrade", "the upgrade check's temporary files could not be removed: \(error)")
+            )
         }
         let worstFirst = report.findings.sorted { $0.severity > $1.severity }
         report.findings = worstFirst.prefix(Self.mostFindings).map { finding in
@@ -111,7 +114,8 @@ public struct UpgradeCheck: Sendable {
     private func newPrograms(of major: Int, in directory: String?) throws -> String {
         let present = instance.version.major
         guard major > present else {
-            throw PostgresError.refused("--to \(major)", "the data is of \(present): name a later version")
+            throw PostgresError.refused(
+                "--to \(major)", "the data is already at PostgreSQL \(present): name a later version")
         }
         var new = instance
         let programs = PostgresPrograms(major: major, directory: directory)
@@ -130,15 +134,15 @@ public struct UpgradeCheck: Sendable {
     private func checkRoom(for source: UpgradeSource) throws {
         let room = DiskRoom(
             at: Files.directory(of: instance.dataDirectory), beside: instance, limit: diskLimit)
-        if let lack = try room.lack(of: 2 * source.catalogBytes + Self.spareBytes, for: "the check") {
-            throw PostgresError.refused(lack, "make room")
+        if let lack = try room.lack(of: 2 * source.catalogBytes + Self.spareBytes, for: "the upgrade check") {
+            throw PostgresError.refused(lack, "free some disk space")
         }
     }
 
     /// The WAL of the old version can't be archived after the upgrade, so the archiver is tried now.
     private func archiveRefusals(_ source: UpgradeSource) throws -> [Finding] {
         guard source.archives, let failure = try RestoreMark(on: instance).failure else { return [] }
-        let remedy = "repair the archive first: the upgrade would lose the WAL that waits"
+        let remedy = "fix WAL archiving first: the upgrade would lose the WAL that is not archived yet"
         return [Finding(.alarm, "archive", failure, remedy: remedy)]
     }
 }

@@ -36,7 +36,7 @@ struct UpgradeFiles {
         else {
             throw PostgresError.refused(
                 "reading \(recordFile)",
-                "it is damaged. Its directory may hold the only upgraded data, so keep it. If another "
+                "the file is damaged. Its directory may hold the only upgraded data, so keep it. If another "
                     + "member is the primary, move the directory aside, then run `matriarch reinit`")
         }
         var stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
@@ -75,7 +75,8 @@ struct UpgradeFiles {
         let programs = try instance.find(plan.programs, needing: names)
         try discard()
         if let name = try otherNames().first {
-            throw PostgresError.refused("\(place.directory) holds \(name)", "move that directory away")
+            throw PostgresError.refused(
+                "\(place.directory) already contains \(name)", "move that directory away")
         }
         let previous = PreviousData(instance: instance)
         if DamageRecord.of(instance).isCloneUnchecked {
@@ -87,7 +88,8 @@ struct UpgradeFiles {
             guard let held = try Tablespace.contents(space.path, version: String(plan.programs.major)).first
             else { continue }
             throw PostgresError.refused(
-                "the tablespace \(space.path) holds \(held) already", "move that away if no server uses it")
+                "the tablespace \(space.path) already contains \(held)",
+                "move \(held) away if no server uses it")
         }
         try Files.makeDirectories(place.directory, mode: 0o700)
         var record = Record(

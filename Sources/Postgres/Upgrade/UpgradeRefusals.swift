@@ -25,7 +25,7 @@ struct UpgradeRefusals {
                 + "finish its interrupted DROP DATABASE")
         let barred = try found(
             "select rolname from pg_roles where oid = 10 and not (rolcanlogin and rolsuper)",
-            .alarm, "roles", "pg_upgrade must log in as the superuser that initdb made",
+            .alarm, "roles", "pg_upgrade must log in as the superuser that initdb created",
             remedy: "give that role LOGIN and SUPERUSER for the upgrade")
         return prepared + closed + barred
     }
@@ -38,13 +38,13 @@ struct UpgradeRefusals {
             where setrole = 0 and setdatabase = 0
             """,
             .warning, "settings", "pg_upgrade loses what ALTER ROLE ALL sets",
-            remedy: "set that with `matriarch config set` first")
+            remedy: "set these parameters with `matriarch config set` first")
         let slots = try found(
             """
             select slot_name from pg_replication_slots
             where slot_type = 'physical' and not temporary and not starts_with(slot_name, 'matriarch_')
             """,
-            .warning, "slots", "pg_upgrade keeps no physical slots",
+            .warning, "slots", "pg_upgrade does not preserve physical replication slots",
             remedy: "create them again afterwards; their consumers then need a new base backup")
         return defaults + slots
     }
@@ -54,21 +54,23 @@ struct UpgradeRefusals {
             return try found(
                 "select slot_name from pg_replication_slots where slot_type = 'logical' and not active",
                 .warning, "slots",
-                "pg_upgrade fails if a logical slot has changes left at the stop, and these have no "
-                    + "consumer",
+                "pg_upgrade fails if a logical slot has unconsumed changes when Postgres stops, and "
+                    + "these slots have no connected consumer",
                 remedy: "connect their consumers; drop a slot only if its consumer is gone for good")
         }
         let subscriptions = try found(
             "select subname from pg_subscription",
             .warning, "subscriptions",
-            "pg_upgrade keeps no progress of subscriptions of a version before 17",
+            "pg_upgrade does not preserve the progress of subscriptions when upgrading from a version "
+                + "before 17",
             remedy:
                 "stop the publishers' writes, and let the subscriptions catch up; after the upgrade, enable "
                 + "them and refresh their publications with copy_data = false; only then resume the "
                 + "writes")
         let slots = try found(
             "select slot_name from pg_replication_slots where slot_type = 'logical'",
-            .warning, "slots", "pg_upgrade keeps no logical slots of a version before 17",
+            .warning, "slots",
+            "pg_upgrade does not preserve logical slots when upgrading from a version before 17",
             remedy:
                 "stop the applications' writes, and let the consumers catch up; after the upgrade, create "
                 + "the slots again before writes resume, or the consumers miss changes")

@@ -22,7 +22,9 @@ struct UpgradeRehearsal {
                 Finding(
                     .warning, "pg_upgrade", "pg_upgrade says: \($0)",
                     remedy:
-                        "deal with that after the upgrade; `matriarch status` then shows what is left to do")
+                        "deal with this warning after the upgrade; `matriarch status` then shows what is "
+                        + "left to do"
+                )
             }
         }
         let converted = BootClock.now()
@@ -53,7 +55,8 @@ struct UpgradeRehearsal {
             .filter { $0 != "role \"\(source.firstRole)\" already exists" }
         guard let first = errors.first else { return [] }
         let text =
-            "the rehearsal lacks a part of the schema: \(errors.count) statements failed, first: \(first)"
+            "the rehearsal lacks a part of the schema: \(errors.count) statements failed; the first "
+            + "error was: \(first)"
         return [Finding(.warning, "rehearsal", text)]
     }
 }

@@ -54,7 +54,7 @@ struct UpgradeStep {
     private func fetch(_ name: String, from member: MemberID) throws {
         let doing = "fetching \(name) from \(member)"
         guard let source = context.catalogArchives else {
-            throw PostgresError.refused(doing, "there is no link")
+            throw PostgresError.refused(doing, "there is no connection to that member's agent")
         }
         var offset: UInt64 = 0
         while true {

@@ -43,7 +43,9 @@ struct VersionChange {
 
     private static let citus = VersionChange(
         scope: .database, applies: { _, _ in true }, severity: .alarm, subject: "extensions",
-        text: "Citus would lose its metadata, because it needs steps of its own on all its nodes before and "
+        text:
+            "Citus would lose its metadata, because it needs its own upgrade steps on all its nodes "
+            + "before and "
             + "after pg_upgrade, which Matriarch does not run",
         remedy: "release the cluster with `matriarch release`, upgrade it as the manual of Citus says, and "
             + "adopt it again",
@@ -61,7 +63,7 @@ struct VersionChange {
     private static let subscriptionOwners = VersionChange(
         scope: .server, applies: since(15), subject: "subscriptions",
         text:
-            "from PostgreSQL 15 on, these subscriptions run with the privileges of an owner who is no "
+            "from PostgreSQL 15 on, these subscriptions run with the privileges of an owner who is not a "
             + "superuser",
         remedy: "grant the owner the privileges on the subscribed tables, including SELECT",
         question: "select subname from pg_subscription join pg_roles r on r.oid = subowner where not rolsuper"
@@ -70,7 +72,8 @@ struct VersionChange {
     private static let archivers = VersionChange(
         scope: .server, applies: since(16), severity: .alarm, subject: "archive",
         text:
-            "from PostgreSQL 16 on, nothing is archived while archive_command is set beside archive_library",
+            "from PostgreSQL 16 on, nothing is archived while archive_command is set together with "
+            + "archive_library",
         remedy: "remove archive_command, which has no effect now",
         question: """
             select current_setting('archive_library', true)
@@ -81,14 +84,18 @@ struct VersionChange {
     private static let roleCreators = VersionChange(
         scope: .server, applies: since(16), subject: "roles",
         text: "from PostgreSQL 16 on, CREATEROLE no longer lets these roles change the existing roles",
-        remedy: "where they need to, grant them those roles WITH ADMIN OPTION after the upgrade",
+        remedy:
+            "if they need to change other roles, grant them those roles WITH ADMIN OPTION after the upgrade",
         question: "select rolname from pg_roles where rolcreaterole and not rolsuper")
 
     private static let searchPaths = VersionChange(
         scope: .database, applies: since(17), subject: "functions",
-        text: "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if these functions of indexes or "
-            + "materialized views use names without a schema",
-        remedy: "qualify such names, or give the function its path with ALTER FUNCTION … SET search_path",
+        text:
+            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if these functions, which indexes "
+            + "or materialized views call, use names without a schema",
+        remedy:
+            "schema-qualify such names, or set the function's search path with ALTER FUNCTION … SET "
+            + "search_path",
         question: """
             select distinct p.oid::regprocedure
             from pg_depend d join pg_proc p on d.refclassid = 'pg_proc'::regclass and p.oid = d.refobjid
@@ -108,8 +115,9 @@ struct VersionChange {
         scope: .database, applies: since(18), subject: "text search",
         text: "from PostgreSQL 18 on, full-text search reads text by the database's collation provider, so "
             + "searches may miss rows in these relations",
-        remedy: "after the upgrade, compute stored tsvector values again, and rebuild the indexes that "
-            + "`matriarch status` names",
+        remedy:
+            "after the upgrade, compute stored tsvector values again, and rebuild the indexes that "
+            + "`matriarch status` lists",
         question: """
             select distinct attrelid::regclass from pg_attribute join pg_class c on c.oid = attrelid
                  left join pg_index on indexrelid = attrelid
@@ -122,8 +130,9 @@ struct VersionChange {
     private static let trigrams = VersionChange(
         scope: .database, applies: { since(18)($0, $1) || since(19)($0, $1) }, subject: "text search",
         text:
-            "the new version may split text into other trigrams, so searches may miss rows in these indexes",
-        remedy: "after the upgrade, rebuild the indexes that `matriarch status` names",
+            "the new version may split text into different trigrams, so searches may miss rows in these "
+            + "indexes",
+        remedy: "after the upgrade, rebuild the indexes that `matriarch status` lists",
         question: """
             select indexrelid::regclass from pg_index where \(hasOtherProvider) and exists (
                 select from pg_opclass o where o.oid = any(indclass::oid[]) and opcname ~ '_trgm_ops$')

@@ -34,7 +34,7 @@ extension PostgresInstance {
             let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
             var tour = DatabaseTour()
             return ask(HealthQuestion.unlogged, in: names, on: &tour, until: deadline).map(\.text)
-        } catch { return ["unlogged tables, which a switchover empties, were not looked for: \(error)"] }
+        } catch { return ["could not check for unlogged tables, which a switchover empties: \(error)"] }
     }
 
     typealias Database = (oid: String, name: String)
@@ -79,7 +79,8 @@ extension PostgresInstance {
         }
         guard let next = left.first else { return findings }
         let text =
-            "only \(names.count - left.count) of \(names.count) databases were checked; \(next) was next"
+            "only \(names.count - left.count) of \(names.count) databases were checked; the first "
+            + "unchecked database is \(next)"
         return findings + [Finding(.note, "databases", text)]
     }
 }

@@ -41,7 +41,7 @@ private struct FileInspection {
         let (parent, storage) = (Files.directory(of: instance.dataDirectory), WALStorage(instance: instance))
         if access(parent, W_OK | X_OK) != 0 {
             warn(
-                "a rewind or a clone of this node would fail: it can't write in \(parent)",
+                "a rewind or a clone of this node would fail: the agent can't write in \(parent)",
                 "if other programs use that directory, move the data into a directory of its own; otherwise: "
                     + "chown \(OwnUser.name) \(Self.quoted(parent))")
         }
@@ -49,8 +49,8 @@ private struct FileInspection {
             try storage.check()
             if storage.isMoveDue {
                 warn(
-                    "the WAL is not in wal_directory: `matriarch events` says why",
-                    "fix that, then: matriarch restart")
+                    "the WAL is not in wal_directory: `matriarch events` shows the cause",
+                    "fix the cause, then run: matriarch restart")
             }
         } catch {
             let refusal = error as? PostgresError
@@ -61,7 +61,8 @@ private struct FileInspection {
             || Files.isMountPoint(base)
         {
             warn(
-                "\(base) is on a disk of its own: a rewind or a clone needs room for it in \(parent)",
+                "\(base) is on a separate disk: a rewind or a clone needs enough space for that "
+                    + "directory in \(parent)",
                 "put the whole data directory on that disk, or use a tablespace")
         }
         // The search for unreadable files reports a failure here.
@@ -94,14 +95,14 @@ private struct FileInspection {
         found += try find(start + long) { path in
             (
                 "a clone from this node would fail: the name of \(path) is too long for a base backup",
-                "\(away), or keep its path in there to \(Self.longestPath) bytes"
+                "\(away), or shorten its path within the data directory to at most \(Self.longestPath) bytes"
             )
         }
         // No file of Postgres is larger.
         return try found
             + find(start + ["-size", "+1G"]) { path in
                 (
-                    "each clone from this node copies \(path), which has more than 1 GB",
+                    "each clone from this node copies \(path), which is larger than 1 GB",
                     away
                 )
             }
@@ -152,9 +153,10 @@ private struct FileInspection {
             return Finding(.warning, "files", problem, remedy: remedy)
         }
         if paths.count > Self.mostFindings {
-            let more = "there are more files like these in \(instance.dataDirectory)"
+            let more = "more files have the same problem in \(instance.dataDirectory)"
             findings.append(
-                Finding(.warning, "files", more, remedy: "fix these, then run matriarch doctor again"))
+                Finding(
+                    .warning, "files", more, remedy: "fix the listed files, then run matriarch doctor again"))
         }
         if case .signal = exit {
             let cut = "the check of the files in \(instance.dataDirectory) timed out: not all were checked"

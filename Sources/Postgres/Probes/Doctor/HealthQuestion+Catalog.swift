@@ -33,7 +33,7 @@ extension HealthQuestion {
         subject: "commits", severity: .warning,
         statement: """
             select 'a failover may lose rows of subscription ' || name || ' in database ' || database,
-                   'there: alter subscription ' || name || ' set (synchronous_commit = on)'
+                   'in that database: alter subscription ' || name || ' set (synchronous_commit = on)'
             from (\(PrimaryUpkeep.weakSubscriptions)) weak (name, database) where \(commitsWait) limit 20
             """)
 
@@ -50,8 +50,8 @@ extension HealthQuestion {
         statement: """
             select 'the consumers of ' || count(*) || ' logical slots, such as ' || min(slot_name::text)
                        || ', get commits before the standbys have them: after a failover they may hold rows '
-                       || 'that were never acknowledged and are gone here',
-                   'let them tolerate that; see "Logical replication" in the manual'
+                       || 'that were never acknowledged and are missing on the new primary',
+                   'make sure that the consumers tolerate this; see "Logical replication" in the manual'
             from pg_replication_slots where slot_type = 'logical' and \(commitsWait) having count(*) > 0
             """)
 
@@ -96,10 +96,10 @@ extension HealthQuestion {
     private static let foreignRoles = HealthQuestion(
         subject: "logins", severity: .note,
         statement: """
-            select 'sessions in database ' || datname || ' begin with ' || line
-                       || ', those of superusers and of backup tools too',
-                   'if applications rely on it for the ownership of new objects, first set it for their '
-                       || 'roles; then: alter database ' || quote_ident(datname) || ' reset role'
+            select 'sessions in database ' || datname || ' start with the setting ' || line
+                       || ', including the sessions of superusers and backup tools',
+                   'if applications rely on this setting for the ownership of new objects, first set it '
+                       || 'for their roles; then: alter database ' || quote_ident(datname) || ' reset role'
             from pg_db_role_setting join pg_database d on d.oid = setdatabase, unnest(setconfig) line
             where \(onPrimary) and setrole = 0 and line like 'role=%' order by datname limit 20
             """)
@@ -116,7 +116,7 @@ extension HealthQuestion {
     private static let invalidDatabases = HealthQuestion(
         subject: "logins", severity: .warning,
         statement: """
-            select 'no role can log in to database ' || datname || ': dropping it was interrupted',
+            select 'no role can log in to database ' || datname || ': DROP DATABASE was interrupted',
                    'drop database ' || quote_ident(datname)
             from pg_database where \(onPrimary) and datconnlimit = -2 order by datname limit 20
             """)
@@ -148,9 +148,10 @@ extension HealthQuestion {
     private static let unloggedSequences = HealthQuestion(
         subject: "unlogged", severity: .warning, needs: .unloggedSequences,
         statement: """
-            select 'a switchover or failover restarts the unlogged sequences of database '
+            select 'a switchover or failover resets the unlogged sequences of database '
                        || current_database() || ': ' || \(someNames),
-                   'to keep their values, there: alter sequence ' || min(oid::regclass::text) || ' set logged'
+                   'to keep their values, in that database: alter sequence '
+                    || min(oid::regclass::text) || ' set logged'
             from pg_class
             where \(onPrimary) and relpersistence = 'u' and relkind = 'S' and not exists (
                 select from pg_depend join pg_class owner on owner.oid = refobjid
@@ -167,8 +168,9 @@ extension HealthQuestion {
         subject: "logins", severity: .warning, needs: .loginTriggers,
         statement: """
             select 'the login trigger ' || evtname || ' of database ' || current_database()
-                       || ' also runs on standbys: if it writes or fails, logins fail there',
-                   'begin ' || evtfoid::regproc || ' with: if pg_is_in_recovery() then return; end if;'
+                       || ' also runs on standbys: if it writes or fails, logins to the standbys fail',
+                   'begin the function ' || evtfoid::regproc
+                    || ' with: if pg_is_in_recovery() then return; end if;'
             from pg_event_trigger join pg_proc p on p.oid = evtfoid
             where \(onPrimary) and evtevent = 'login' and evtenabled <> 'D' and prosrc !~* 'pg_is_in_recovery'
             order by evtname limit 20
@@ -203,7 +205,7 @@ extension HealthQuestion {
         statement: """
             select 'function ' || oid::regprocedure || ' of database ' || current_database()
                        || ' sets synchronous_commit: what it commits may be lost in a failover',
-                   'take that setting out of the function'
+                   'remove the synchronous_commit setting from the function'
             from pg_proc
             where \(commitsWait) and oid >= 16384
                   and prosrc ~* 'synchronous_commit\\W+(to\\W+)?(off|local|remote_write|false)'

@@ -5,14 +5,14 @@ internal import Supervision
 extension HealthQuestion {
     /// A refresh makes PostgreSQL forget that something has changed, so it comes last.
     private static let refreshAdvice =
-        "'when all members have the same operating system and the alarm reindex-needed is over, on the "
-        + "primary'"
+        "'when all members have the same operating system and the alarm reindex-needed has cleared, run "
+        + "on the primary'"
 
     static let databaseCollations = HealthQuestion(
         subject: "collation", severity: .warning, needs: .databaseCollationVersions,
         statement: """
             select 'database ' || datname || ' was made with version ' || datcollversion
-                       || ' of its collation, and the primary has '
+                       || ' of its collation, but the primary now has version '
                        || pg_database_collation_actual_version(oid),
                    \(refreshAdvice) || ': alter database ' || quote_ident(datname)
                        || ' refresh collation version'
@@ -33,7 +33,7 @@ extension HealthQuestion {
         subject: "collation", severity: .warning,
         statement: """
             select 'database ' || current_database() || ' was made with version ' || collversion
-                       || ' of collation ' || collname || ', and the primary has '
+                       || ' of collation ' || collname || ', but the primary now has version '
                        || pg_collation_actual_version(oid),
                    \(refreshAdvice) || ', in that database: alter collation ' || oid::regcollation
                        || ' refresh version'
@@ -45,7 +45,7 @@ extension HealthQuestion {
         statement: """
             select 'the collation of the range partition key has changed for these tables of database '
                        || current_database() || ', so rows may be in the wrong partition: ' || \(someNames),
-                   'compare the rows of each partition with its bounds before you refresh the version'
+                   'compare each partition''s rows with its bounds before you refresh the collation version'
             from pg_class join pg_partitioned_table on partrelid = oid
             where not pg_is_in_recovery() and partstrat = 'r' and partcollation::oid[] && array(
                 select oid from pg_collation where \(isOutdated)

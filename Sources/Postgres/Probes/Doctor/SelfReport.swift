@@ -32,14 +32,15 @@ struct HealthQuestion {
 
     /// An SQL expression over the column `gid`. Only the transaction manager knows the right outcome.
     static let preparedRemedy = """
-        format('let its transaction manager finish it. If that is impossible, do what the other participants '
-               || 'did, in its database on the primary: commit prepared %L, or rollback prepared %1$L', gid)
+        format('let its transaction manager finish it. If that is impossible, find out whether the other '
+            || 'participants committed or rolled back, and do the same '
+               || 'in its database on the primary: commit prepared %L, or rollback prepared %1$L', gid)
         """
 
     private static let prepared = HealthQuestion(
         subject: "transactions", severity: .warning,
         statement: """
-            select 'a prepared transaction waits in database ' || database
+            select 'a prepared transaction is unfinished in database ' || database
                        || ': it keeps its locks, also after a failover, and holds back vacuum',
                    \(preparedRemedy)
             from pg_prepared_xacts order by prepared limit 5
@@ -71,9 +72,10 @@ struct HealthQuestion {
     private static let formerSlots = HealthQuestion(
         subject: "slots", severity: .warning,
         statement: """
-            select 'replication slot ' || slot_name || ' from the time of the former manager is inactive, '
+            select 'replication slot ' || slot_name || ' of the former manager is inactive, '
                        || 'and keeps WAL',
-                   'adopt its standby, or if that is done or not wanted: select pg_drop_replication_slot('
+                   'adopt the standby that used this slot. If it is already adopted or no longer needed'
+                    || ': select pg_drop_replication_slot('
                        || quote_literal(slot_name) || ')'
             from pg_replication_slots
             where not active and (pg_stat_file(
@@ -84,7 +86,8 @@ struct HealthQuestion {
     private static let replay = HealthQuestion(
         subject: "replay", severity: .warning,
         statement: """
-            select 'max_standby_streaming_delay = -1: one long query holds up replay, and so a switchover',
+            select 'max_standby_streaming_delay = -1: one long query on a standby can delay '
+                    || 'WAL replay, and therefore a switchover',
                    'if queries on standbys may be cancelled when they hold up replay for 30 s, remove any '
                        || 'ALTER SYSTEM value, and run: matriarch config set max_standby_streaming_delay=30s'
             where current_setting('max_standby_streaming_delay') = '-1'
@@ -100,7 +103,8 @@ struct HealthQuestion {
                        || format('process %s of role %s in database %s (application "%s"), %s, begun %s',
                                  a.pid, a.usename, a.datname, a.application_name, a.state,
                                  date_trunc('second', a.xact_start)),
-                   format('there: select query from pg_stat_activity where pid = %s; to end it: '
+                   format('to see the query, run on that standby: '
+                    || 'select query from pg_stat_activity where pid = %s; to terminate its session: '
                           || 'select pg_terminate_backend(%1$s)', a.pid)
             from pg_stat_activity s join pg_stat_activity a on case
                 when s.wait_event_type = 'Lock' then a.pid in (
@@ -163,9 +167,9 @@ extension PostgresInstance {
             Libraries(self, path: row[3]).missing(in: row[2] ?? "", of: row[1] ?? "").first.map { library in
                 Finding(
                     .warning, "logins",
-                    "\(row[0] ?? "") can't log in here: \(row[1] ?? "") names \(library), "
+                    "\(row[0] ?? "") can't log in here: \(row[1] ?? "") lists the library \(library), "
                         + "which is not installed",
-                    remedy: "install its package on this member, or reset that setting")
+                    remedy: "install the library's package on this member, or reset that setting")
             }
         }
         return Array(findings.prefix(20))

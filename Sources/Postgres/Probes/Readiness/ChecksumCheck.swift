@@ -26,7 +26,7 @@ struct ChecksumCheck {
         guard let layout else { return }
         do {
             try search.advance(under: postmaster, layout, checksClone: checksClone, until: .after(Self.slice))
-        } catch { warning.log("the search for damaged pages fails", [("error", "\(error)")]) }
+        } catch { warning.log("the search for damaged pages failed", [("error", "\(error)")]) }
     }
 
     /// - Parameter session: nil when none can be opened, which damage may be the cause of.
@@ -36,10 +36,11 @@ struct ChecksumCheck {
     ) {
         let instance = postmaster.instance
         var databases: [String: String]?
-        var failure = session == nil ? "it takes no session" : nil
+        var failure = session == nil ? "Postgres accepts no connection" : nil
         defer {
             if let failure, !lacksChecksums {
-                report.unproven.append((.checksums, "Postgres can't be asked for its failures: \(failure)"))
+                report.unproven.append(
+                    (.checksums, "the checksum failure counters can't be read: \(failure)"))
             }
         }
         do throws(PostgresError) {
@@ -56,12 +57,12 @@ struct ChecksumCheck {
                 PreviousData(instance: instance).isKept
                 ? "; \(instance.previousDirectory) keeps the data from before the last clone" : ""
             let remedy =
-                "check its disk, let a member without damage be the primary, "
-                + "then `matriarch reinit \(plan.own.member)`"
+                "check the disk of \(plan.own.member), make sure that an undamaged member is the "
+                + "primary, then run `matriarch reinit \(plan.own.member)`"
             report.faults.append(ReadinessFault(.checksums, reason, remedy: remedy + kept))
         } else if databases != nil {
             let clone = record.isCloneUnchecked ? "; the pages of the last clone are being checked" : ""
-            report.passed.append((.checksums, "no read, clone or backup has met a bad page" + clone))
+            report.passed.append((.checksums, "no read, clone or backup has found a damaged page" + clone))
         }
     }
 
@@ -114,7 +115,7 @@ struct ChecksumCheck {
         }
         return record.unexplained.keys.min().map {
             "a damaged page fails its checksum in the database \(databases[$0] ?? $0), "
-                + "and its relation is being looked for"
+                + "and the agent is still searching for the affected table or index"
         }
     }
 }

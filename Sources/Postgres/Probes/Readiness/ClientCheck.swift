@@ -51,14 +51,16 @@ struct ClientCheck {
             }
         }
         let way = isBarred ? "over the Unix socket" : "at \(own.address), port \(own.port)"
-        report.conclude(.login, faults, otherwise: "a new session \(way) begins")
+        report.conclude(.login, faults, otherwise: "a new session can be opened \(way)")
     }
 
     /// - Parameter isCertain: the login depends on nothing that a user can set for a role.
     static func fault(of error: PostgresError, _ member: MemberID, isCertain: Bool = true) -> ReadinessFault {
         let reason = "a new session fails: \(error.firstSentence)"
         if error.state == .tooManyConnections {
-            return ReadinessFault(.login, reason, remedy: "end sessions, pool them, or raise max_connections")
+            return ReadinessFault(
+                .login, reason,
+                remedy: "close some sessions, use a connection pooler, or raise max_connections")
         }
         if error.isDamage {
             return ReadinessFault(
@@ -84,7 +86,8 @@ struct ClientCheck {
         guard let address = SocketAddress.listening(on: instance.listenAddresses, port: port).first else {
             return
         }
-        let remedy = "correct the ssl settings or files that the server log on \(member) names, and reload"
+        let remedy =
+            "correct the ssl settings or files that the server log on \(member) reports, then reload Postgres"
         let fault: ReadinessFault? =
             switch handshake(with: address) {
             case .done: nil
@@ -97,7 +100,9 @@ struct ClientCheck {
             case .outOfDate(let why):
                 ReadinessFault(
                     .tls, "the certificate that Postgres presents \(why)",
-                    remedy: "put a valid one in ssl_cert_file on \(member), then: select pg_reload_conf()")
+                    remedy:
+                        "put a valid certificate in ssl_cert_file on \(member), then: select pg_reload_conf()"
+                )
             case .silence, .refused:
                 ReadinessFault(
                     .login, "Postgres does not answer a request for TLS",
@@ -116,7 +121,8 @@ struct ClientCheck {
             case .refused(let why): "is refused: \(why)"
             case .done, .declined, .failed, .outOfDate: nil
             }
-        let remedy = "on \(member): systemctl status matriarch-proxy, and the network to the primary"
+        let remedy =
+            "on \(member), check `systemctl status matriarch-proxy` and the network connection to the primary"
         report.conclude(
             .proxy,
             failure.map { [ReadinessFault(.proxy, "\(connection) on \(member) \($0)", remedy: remedy)] }
@@ -146,8 +152,8 @@ struct ClientCheck {
             .writes,
             faults.map {
                 ReadinessFault(
-                    .writes, "clients' transactions are read-only: \(name) is on, by \($0.origin)",
-                    remedy: "reset it there")
+                    .writes, "clients' transactions are read-only: \(name) is on, set by \($0.origin)",
+                    remedy: "reset \(name) where it was set")
             }, otherwise: "no setting makes all sessions read-only")
     }
 
@@ -157,9 +163,9 @@ struct ClientCheck {
     ) {
         let hba: String
         do { hba = try Files.readText(AccessRules.hbaFile(instance)) } catch {
-            let reason = "the access rules are not proven: \(error)"
+            let reason = "the access rules could not be checked: \(error)"
             return report.faults.append(
-                ReadinessFault(.rules, reason, remedy: "let the agent read that file"))
+                ReadinessFault(.rules, reason, remedy: "make that file readable for the agent's user"))
         }
         guard let failure = AccessRules.failure(in: hba) else {
             return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))
@@ -170,7 +176,8 @@ struct ClientCheck {
             ReadinessFault(
                 .rules, failure,
                 remedy:
-                    "change that rule (`matriarch access set`), or give \(plan.own.member) what it needs",
+                    "change that rule (`matriarch access set`), or provide what the rule needs on "
+                    + "\(plan.own.member)",
                 barsClients: true,
                 restartRepairs: wouldLoad == true))
     }

@@ -37,7 +37,7 @@ struct CollationCheck {
         _ session: Connection?, at instance: PostgresInstance, thoroughly: Bool = false,
         _ report: inout ReadinessReport
     ) {
-        var gap: String? = "Postgres takes no session"
+        var gap: String? = "Postgres accepts no connection"
         needsMoreTime = false
         let end = Deadline.after(thoroughly ? Self.thoroughRoundTime : Self.roundTime)
         do throws(PostgresError) {
@@ -58,7 +58,7 @@ struct CollationCheck {
         if let fault {
             report.faults.append(fault)
         } else if let gap, memory.isOutdated, needsMoreTime {
-            let reason = "its libraries have changed, and only \(gap)"
+            let reason = "its collation libraries have changed, and only \(gap)"
             report.faults.append(
                 ReadinessFault(
                     .pending, reason,
@@ -74,7 +74,7 @@ struct CollationCheck {
             return
         }
         do { try memory.remember(passedWith: fault == nil ? libraries : nil) } catch {
-            warning.log("the result of the check of collations can't be kept", [("error", "\(error)")])
+            warning.log("the result of the collation check can't be saved", [("error", "\(error)")])
         }
     }
 
@@ -93,7 +93,7 @@ struct CollationCheck {
             try Files.replace(path, affected.list)
             return path
         } catch {
-            warning.log("the list of affected indexes can't be kept", [("error", "\(error)")])
+            warning.log("the list of affected indexes can't be saved", [("error", "\(error)")])
             return nil
         }
     }
@@ -136,7 +136,7 @@ struct CollationCheck {
         if checked == databases.count { return nil }
         needsMoreTime = tour.failure == nil
         let failure = tour.failure.map { "; in \($0.database): \($0.error.firstSentence)" } ?? ""
-        return "the collations of \(checked) of \(databases.count) databases are checked\(failure)"
+        return "the collations of \(checked) of \(databases.count) databases have been checked\(failure)"
     }
 
     // MARK: on the primary
@@ -189,7 +189,10 @@ struct CollationCheck {
             .collations,
             "the collation \(use.locale) \(difference), so queries on indexes or partitions may give wrong "
                 + "results here" + (affected.map { "; \($0.summary)" } ?? ""),
-            remedy: listing + "give it the primary's operating system, locales and PostgreSQL packages, or "
-                + "continue a planned upgrade as the manual says under \"Operating systems\"")
+            remedy: listing
+                + "install the same operating system, locales and PostgreSQL packages on that member as "
+                + "on the primary, or continue a planned upgrade as described in the manual under "
+                + "\"Operating systems\""
+        )
     }
 }

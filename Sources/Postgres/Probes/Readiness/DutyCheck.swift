@@ -32,7 +32,8 @@ struct DutyCheck {
         report.conclude(
             .hook,
             failure: access(hook, X_OK) == 0 ? nil : "hook_command \(hook) is missing or not executable",
-            remedy: "install it on \(member), for the agent's user", otherwise: "\(hook) is executable")
+            remedy: "install the hook on \(member), and make it executable for the agent's user",
+            otherwise: "\(hook) is executable")
     }
 
     private func rows(_ question: String) throws -> [[String]] {
@@ -54,18 +55,20 @@ struct DutyCheck {
         var failure: String?
         do throws(BackupError) {
             let names = try tool.run(["repo-ls", directory], within: Self.timeout)
-            if !names.contains("archive.info") { failure = "the cluster's archive is not there" }
+            if !names.contains("archive.info") {
+                failure = "the repository does not contain the cluster's archive"
+            }
             let program = Files.stamp(tool.program)
             if program == nil || program != fitProgram { try tool.checkVersion() }
             fitProgram = program
         } catch { failure = error.description }
         if failure == nil, repository.isDirectory, try !holds(#"test -w "$1""#, of: "\(place)/\(directory)") {
-            failure = "it is not writable"
+            failure = "the archive directory is not writable"
         }
         report.conclude(
             rank == .first ? .archive : .secondArchive,
-            failure: failure.map { "it could not archive WAL to \(place): \($0)" },
-            remedy: "give \(member) pgBackRest, and access to the repository",
+            failure: failure.map { "as primary, it could not archive WAL to \(place): \($0)" },
+            remedy: "make sure that \(member) has pgBackRest installed and can access the repository",
             otherwise: "pgBackRest finds the cluster's archive in \(place)")
     }
 
@@ -88,11 +91,16 @@ struct DutyCheck {
         }
         guard let failure else {
             return report.unproven.append(
-                (.archive, "your own archiver is installed, and only Postgres runs it"))
+                (
+                    .archive,
+                    "your own archive command or library is installed, but was not tested, because only "
+                        + "Postgres runs it"
+                ))
         }
         report.faults.append(
             ReadinessFault(
-                .archive, "it could not archive WAL: \(failure)", remedy: "install that on \(member)"))
+                .archive, "as primary, it could not archive WAL: \(failure)",
+                remedy: "install the missing program or library on \(member)"))
     }
 
     private func trySlots(_ report: inout ReadinessReport) throws {
@@ -104,13 +112,16 @@ struct DutyCheck {
                 "wal_level = \(row[1]), and the logical slots need 'logical'"
             } else {
                 try LibraryCheck.firstError(of: duties.plugins, session).map {
-                    "an output plugin fails: \($0)"
+                    "a logical decoding output plugin can't be loaded: \($0)"
                 }
             }
         report.conclude(
             .slots, failure: failure,
-            remedy: "correct that on \(member); a setting needs a restart of Postgres",
-            otherwise: "there is room for \(duties.slotCount) slots, and their output plugins load")
+            remedy:
+                "correct the setting or install the plugin on \(member); a changed setting needs a "
+                + "restart of Postgres",
+            otherwise:
+                "there is room for \(duties.slotCount) replication slots, and their output plugins load")
     }
 
     /// It does not log in, which the publisher would have to log and count.
@@ -132,12 +143,14 @@ struct DutyCheck {
         }.first
         if failure == nil, probes.count < all.count {
             let text =
-                "\(probes.count) of \(all.count) publishers were tried; a socket or a list of hosts is not"
+                "\(probes.count) of \(all.count) publishers were tested; those with a Unix socket or a "
+                + "list of hosts are skipped"
             return report.unproven.append((.subscriptions, text))
         }
         guard !all.isEmpty else { return }
         report.conclude(
-            .subscriptions, failure: failure, remedy: "let \(member) reach that address",
+            .subscriptions, failure: failure,
+            remedy: "make sure that \(member) can connect to the publisher's address",
             otherwise: "each publisher's port accepts a connection")
     }
 }

@@ -34,7 +34,8 @@ struct LibraryCheck {
         var faults = try preloadFaults(server, session, at: instance)
         if let error = try Self.firstError(of: ["$libdir/plpgsql", "libpqwalreceiver"], session) {
             faults.append(
-                ReadinessFault(.libraries, error, remedy: "install PostgreSQL again, and restart it"))
+                ReadinessFault(
+                    .libraries, error, remedy: "reinstall the PostgreSQL packages, and restart Postgres"))
         }
         tour.run(databases, isGood: \.isFlawless) { database, last throws(PostgresError) in
             try Self.visit(database, after: last, at: instance)
@@ -52,9 +53,10 @@ struct LibraryCheck {
             break
         }
         let seen = databases.count { visits[$0] != nil }
-        let text = "new backends load their libraries, in \(seen) of \(databases.count) databases"
+        let text = "new sessions can load their libraries in \(seen) of \(databases.count) databases"
         if faults.isEmpty, let other = databases.first(where: { visits[$0] == nil }) {
-            return report.unproven.append((.libraries, "\(text); not proven in the others, such as \(other)"))
+            return report.unproven.append(
+                (.libraries, "\(text); not checked in the other databases, such as \(other)"))
         }
         report.conclude(.libraries, Array(faults.prefix(2)), otherwise: text)
     }
@@ -64,11 +66,12 @@ struct LibraryCheck {
     {
         let remedy =
             refusal.isDamage
-            ? "if another member has it whole, make that the primary, then `matriarch reinit \(member)`"
+            ? "if another member has an undamaged copy of this database, make that member the primary, "
+                + "then run `matriarch reinit \(member)`"
             : refusal.message.contains("locale")
                 ? "install that locale on \(member), and restart Postgres"
                 : "read the server log on \(member)"
-        let reason = "no session begins in the database \(database): \(refusal.firstSentence)"
+        let reason = "no session can be opened in the database \(database): \(refusal.firstSentence)"
         return ReadinessFault(.libraries, reason, remedy: remedy)
     }
 
@@ -87,7 +90,8 @@ struct LibraryCheck {
                 else { continue }
                 return [
                     ReadinessFault(
-                        .libraries, "sessions can't begin with \(name) as set by \(setting.origin): \(error)",
+                        .libraries,
+                        "new sessions fail because of \(name) as set by \(setting.origin): \(error)",
                         remedy: Self.remedy + ", or reset the setting",
                         barsClients: setting.isGeneral && Self.refusesSessions(instance))
                 ]

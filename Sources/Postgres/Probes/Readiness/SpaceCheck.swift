@@ -16,7 +16,7 @@ enum SpaceCheck {
         let needs = instance.dataPaths.map { ($0, leastDataBytes) } + others.map { ($0, leastOtherBytes) }
         // A tablespace that is being dropped is gone from the next round, which confirms a fault.
         if let path = instance.dataPaths.first(where: { access($0, W_OK) != 0 }) {
-            let remedy = "mount it for writing, and give it to the user of Postgres"
+            let remedy = "mount the directory read-write, and make the user that runs Postgres its owner"
             return report.faults.append(
                 ReadinessFault(.space, "\(path) is missing or read-only", remedy: remedy))
         }
@@ -29,9 +29,10 @@ enum SpaceCheck {
             }
             guard space.total > 0 else { return nil }
             if space.usedInodes > 0, space.freeInodes < leastInodes {
-                return "the file system of \(path) has \(space.freeInodes) free inodes"
+                return "the file system of \(path) has only \(space.freeInodes) free inodes"
             }
-            return space.free < bytes ? "the file system of \(path) has \(space.free >> 10) kB free" : nil
+            return space.free < bytes
+                ? "the file system of \(path) has only \(space.free >> 10) kB free" : nil
         }
         let fault = lacks.first.map {
             ReadinessFault(.space, $0, remedy: Finding.fullDiskRemedy)
@@ -39,6 +40,7 @@ enum SpaceCheck {
         if fault == nil, let unknown { return report.unproven.append((.space, "\(unknown)")) }
         report.conclude(
             .space, fault.map { [$0] } ?? [],
-            otherwise: "data, WAL, state and shared memory have bytes and inodes left")
+            otherwise:
+                "the file systems for data, WAL, agent state and shared memory have free space and inodes")
     }
 }

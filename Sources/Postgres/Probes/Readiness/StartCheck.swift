@@ -49,17 +49,21 @@ struct StartCheck {
         guard let running = server?.version else { return }
         guard let installed else {
             dueAt = min(dueAt, .after(Self.intervalWhileFailing))
-            let reason = "the programs are not proven: `\(instance.program("postgres")) --version` fails"
-            return report.faults.append(ReadinessFault(.programs, reason, remedy: "install PostgreSQL again"))
+            let reason =
+                "the installed PostgreSQL programs could not be checked: "
+                + "`\(instance.program("postgres")) --version` fails"
+            return report.faults.append(
+                ReadinessFault(.programs, reason, remedy: "reinstall the PostgreSQL packages"))
         }
         let version = installed.firstRange(of: "(PostgreSQL) ").map { installed[$0.upperBound...] } ?? ""
         let fault = ReadinessFault(
             .programs,
-            "PostgreSQL \(version) is installed, but \(running) runs, and may fail to load its libraries",
+            "PostgreSQL \(version) is installed, but \(running) is still running and may fail to load "
+                + "its libraries",
             remedy: "`matriarch restart \(member)`", restartRepairs: true)
         report.conclude(
             .programs, version == running ? [] : [fault],
-            otherwise: "the installed PostgreSQL \(running) runs")
+            otherwise: "the running PostgreSQL \(running) is the installed version")
     }
 
     /// A trial server is small and runs in the agent's sandbox, so it may fail where Postgres does not. An
@@ -87,12 +91,15 @@ struct StartCheck {
     private func fault(on member: MemberID) -> ReadinessFault? {
         switch outcome {
         case .success(let refusal):
-            let remedy = "correct that on \(member) before Postgres is restarted"
+            let remedy = "fix this error on \(member) before Postgres is restarted"
             return refusal.map { ReadinessFault(.start, "Postgres would not start: \($0)", remedy: remedy) }
         case .failure(let error):
             return ReadinessFault(
-                .start, "the next start of Postgres could not be tried: \(error)",
-                remedy: "see that \(member) has room in runtime_directory, memory and processes left")
+                .start, "the agent could not test whether Postgres would start: \(error)",
+                remedy:
+                    "check that \(member) has free space in runtime_directory and free memory, and can "
+                    + "start more processes"
+            )
         }
     }
 

@@ -15,7 +15,7 @@ struct UpgradeWorkCheck {
     {
         do throws(PostgresError) {
             if let session { extensionUpdates = try findExtensionUpdates(session, at: instance) }
-        } catch { warning.log("outdated extensions can't be looked for", [("error", "\(error)")]) }
+        } catch { warning.log("the check for outdated extensions failed", [("error", "\(error)")]) }
         let warnings = UpgradeNotes(instance, major: instance.version.major).remainingWork
         report.remainingWork += [extensionUpdates, warnings].compactMap { $0 }
     }
